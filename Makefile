@@ -58,7 +58,7 @@ images: package ## Build two container images from the package, in .build/packag
 	@Tools/Package/images
 
 .PHONY: run
-run: toolchain install-broker ## Install the libraries, build, and start one broker on 127.0.0.1:9092 with its data in ./data
+run: toolchain ## Install the libraries, build, and start one broker on 127.0.0.1:9092 with its data in ./data
 	@Tools/scripts/program $(RELEASE)
 	@exec .build/bin/martlet broker
 
@@ -67,7 +67,7 @@ quick: toolchain
 	@MARTLET_QUICK=1 Tools/scripts/program $(RELEASE)
 
 .PHONY: cluster
-cluster: toolchain install-broker ## Install the libraries, build, and start three brokers on 127.0.0.1:9092, 9192 and 9292, data in ./data-cluster
+cluster: toolchain ## Install the libraries, build, and start three brokers on 127.0.0.1:9092, 9192 and 9292, data in ./data-cluster
 	@Tools/scripts/program $(RELEASE)
 	@exec .build/bin/martlet cluster try $(if $(PORTS),--ports $(PORTS))
 

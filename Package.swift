@@ -11,25 +11,67 @@ let settings: [SwiftSetting] = [
     .enableUpcomingFeature("MemberImportVisibility"),
 ]
 
+/// The rooms, each with what it imports. A room may import what these import, too, but for modules in C. `Tests/TidyTests` holds the
+/// sources against these lines, and `Docs/architecture.md` says what lives in each room.
+let rooms: [String: [String]] = [
+    "Basics": [],
+    "Bytes": ["Basics", "CLinux"],
+    "Environment": ["Bytes"],
+    "WireProtocol": ["Bytes"],
+    "Configuration": ["Basics"],
+    "Records": ["Bytes", "CZlib", "CLZ4", "CZstd", "CSnappy"],
+    "Log": ["Records", "Environment"],
+    "Raft": ["Basics"],
+    "Access": ["WireProtocol"],
+    "ClusterImage": ["Access", "Configuration"],
+    "Authorization": ["ClusterImage", "Environment"],
+    "Quotas": ["ClusterImage"],
+    "Controller": ["ClusterImage"],
+    "Replication": ["Log"],
+    "Coordination": ["Records"],
+    "Patterns": ["CRe2"],
+    "Groups": ["Coordination", "ClusterImage", "Patterns"],
+    "Transactions": ["Coordination", "WireProtocol"],
+    "Shares": ["Coordination", "WireProtocol"],
+    "Security": ["WireProtocol", "Environment", "COpenSsl", "CCurl"],
+    "Channel": ["WireProtocol", "Environment"],
+    "Telemetry": ["ClusterImage", "Records", "Patterns", "Environment"],
+    "Reactor": ["Environment", "CLinux", "CRevision"],
+    "Http": ["Reactor", "CLinux", "CEvent"],
+    "Client": ["Access", "Channel", "Records"],
+    "MartletClient": ["Client", "Reactor", "Security"],
+    "Metadata": ["Authorization", "Controller", "Quotas", "Raft", "Channel", "Log", "Security"],
+    "Replicas": ["Metadata", "Replication"],
+    "Monitoring": ["Replicas", "Groups"],
+    "Serving": ["Monitoring", "Transactions", "Shares", "Telemetry"],
+    "Sharing": ["Serving"],
+    "Administration": ["Sharing"],
+    "Broker": ["Administration", "CPcre2"],
+    "Console": ["Client", "Http", "Security", "Configuration"],
+    "Admin": ["Broker", "Console"],
+    "Commands": ["Client", "Log", "Http", "Security", "Configuration"],
+    "martlet": ["Admin", "Commands"],
+]
+
+/// The modules `names` with all rooms below them. SwiftPM compiles a module anew only for a change of one that it names.
+func dependencies(_ names: [String]) -> [Target.Dependency] {
+    var (found, open) = (Set<String>(), names)
+    while let name = open.popLast() {
+        if found.insert(name).inserted { open += rooms[name] ?? [] }
+    }
+    return found.sorted().map { Target.Dependency.target(name: $0) }
+}
+
 /// What no record passes on its way. `make run` does not optimize it, so that the first build takes half the time.
 let quickRooms: Set<String> = [
     "Access", "Admin", "Administration", "Authorization", "Broker", "Client", "ClusterImage", "Commands", "Configuration",
     "Console", "Controller", "Coordination", "Groups", "Http", "MartletClient", "Metadata", "Monitoring", "Quotas", "Raft",
-    "Shares", "Sharing", "Telemetry", "Transactions",
+    "Shares", "Sharing", "Telemetry", "Transactions", "martlet",
 ]
 let isQuick = Context.environment["MARTLET_QUICK"] != nil
 
 func settings(of room: String) -> [SwiftSetting] {
     isQuick && quickRooms.contains(room) ? settings + [.unsafeFlags(["-Onone"])] : settings
-}
-
-/// A room of the house. `Tests/TidyTests` holds the imports of each against the room table.
-func room(_ name: String, _ dependencies: [Target.Dependency] = [], plugins: [Target.PluginUsage] = []) -> Target {
-    .target(name: name, dependencies: dependencies, swiftSettings: settings(of: name), plugins: plugins)
-}
-
-func tests(_ name: String, _ dependencies: [Target.Dependency], exclude: [String] = []) -> Target {
-    .testTarget(name: name, dependencies: dependencies, exclude: exclude, swiftSettings: settings)
 }
 
 /// `make build` links Swift's runtime into the program. Programs for tests go without, since the test library needs the
@@ -40,13 +82,14 @@ let runtime: [LinkerSetting] = {
     let folder = "\(Context.packageDirectory)/Tools/Package"
     let options = ["--build-id=sha1", "-z", "now", "--section-ordering-file=\(folder)/link-order"]
     let isShared = Context.environment["SHARED_LIBRARIES"] != nil
-    let ofGcc = isShared ? [] : ["-L\(folder)/linker", "-Xclang-linker", "-static-libgcc"]
-    return [.unsafeFlags(["-static-stdlib", "-use-ld=gold"] + ofGcc + options.flatMap { ["-Xlinker", $0] })]
+    let ofGcc: [String] = isShared ? [] : ["-L\(folder)/linker", "-Xclang-linker", "-static-libgcc"]
+    let ofLinker: [String] = options.flatMap { ["-Xlinker", $0] }
+    return [.unsafeFlags(["-static-stdlib", "-use-ld=gold"]), .unsafeFlags(ofGcc + ofLinker)]
 }()
 
 /// Libraries of Debian. The program has their archives in it, so that it needs none of them on its machine. With SHARED_LIBRARIES it
 /// uses those of the system, which get security updates: so is the program of the Debian package linked.
-func debianLibraries(_ names: String...) -> [LinkerSetting] {
+func debianLibraries(_ names: [String]) -> [LinkerSetting] {
     let isShared = Context.environment["SHARED_LIBRARIES"] != nil
     return names.map { .linkedLibrary(isShared ? $0 : ":lib\($0).a") }
 }
@@ -56,240 +99,115 @@ func debianLibraries(_ names: String...) -> [LinkerSetting] {
 let generator: [SwiftSetting] =
     Context.environment["PLAIN_GENERATOR"] == nil ? settings : settings + [.unsafeFlags(["-Onone"])]
 
-let package = Package(
-    name: "martlet",
-    products: [
-        .executable(name: "martlet", targets: ["martlet"]),
-        .library(name: "MartletClient", targets: ["MartletClient"]),
-    ],
-    targets: [
-        .target(name: "CLinux", cSettings: [.define("_GNU_SOURCE")]),
-        room("Basics"),
-        room("Bytes", ["Basics", "CLinux"]),
-        room("Environment", ["Bytes", "Basics"]),
-        room("Configuration", ["Basics"]),
-        .systemLibrary(name: "CZlib", path: "Sources/CZlib", providers: [.apt(["zlib1g-dev"])]),
-        .systemLibrary(name: "CLZ4", path: "Sources/CLZ4", providers: [.apt(["liblz4-dev"])]),
-        .systemLibrary(name: "CZstd", path: "Sources/CZstd", providers: [.apt(["libzstd-dev"])]),
-        .systemLibrary(name: "CSnappy", path: "Sources/CSnappy", providers: [.apt(["libsnappy-dev"])]),
-        .target(
-            name: "Records", dependencies: ["Bytes", "Basics", "CZlib", "CLZ4", "CZstd", "CSnappy"],
-            swiftSettings: settings,
-            linkerSettings: debianLibraries("z", "lz4", "zstd", "snappy") + [.linkedLibrary("stdc++")]),
-        room("Log", ["Records", "Environment", "Bytes", "Basics"]),
-        room("Replication", ["Log", "Records", "Environment", "Bytes", "Basics"]),
-        room("WireProtocol", ["Bytes", "Basics"], plugins: ["GenerateProtocol"]),
-        room("Raft", ["Basics"]),
-        room("Access", ["WireProtocol", "Basics"]),
-        room("ClusterImage", ["Access", "WireProtocol", "Configuration", "Basics"]),
-        room("Authorization", ["Access", "ClusterImage", "WireProtocol", "Configuration", "Environment", "Basics"]),
-        room("Quotas", ["ClusterImage", "Basics"]),
-        room("Controller", ["Access", "ClusterImage", "WireProtocol", "Configuration", "Basics"]),
-        room("Coordination", ["Records", "Bytes", "Basics"]),
-        room("Transactions", ["Coordination", "Records", "WireProtocol", "Bytes", "Basics"]),
-        room("Shares", ["Coordination", "Records", "WireProtocol", "Bytes", "Basics"]),
-        // An archive finds what it needs only behind itself, and SwiftPM names each library once.
-        .target(name: "CRe2", linkerSettings: debianLibraries("re2", "stdc++")),
-        room("Patterns", ["CRe2"]),
-        room(
-            "Groups",
-            [
-                "Patterns", "Access", "Coordination", "ClusterImage", "Records", "WireProtocol", "Configuration", "Bytes", "Basics",
-            ]),
-        room(
-            "Telemetry", ["Patterns", "ClusterImage", "Records", "WireProtocol", "Configuration", "Environment", "Bytes", "Basics"]),
-        .target(
-            name: "CRevision",
-            cSettings: [
-                .define("MARTLET_REVISION", to: "\"\(Context.environment["REVISION"] ?? "")\""),
-                .define("MARTLET_QUICK", to: isQuick ? "1" : "0"),
-            ]),
-        room("Reactor", ["Environment", "Bytes", "Basics", "CLinux", "CRevision"]),
-        .target(name: "COpenSsl", linkerSettings: [.linkedLibrary("dl")]),
-        .target(name: "CCurl", linkerSettings: [.linkedLibrary("dl")]),
-        room("Security", ["WireProtocol", "Environment", "Bytes", "Basics", "COpenSsl", "CCurl"]),
-        .systemLibrary(name: "CEvent", path: "Sources/CEvent", providers: [.apt(["libevent-dev"])]),
-        .target(
-            name: "Http", dependencies: ["Reactor", "Environment", "Bytes", "Basics", "CLinux", "CEvent"],
-            swiftSettings: settings(of: "Http"),
-            linkerSettings: debianLibraries("event_extra", "event_core")),
-        room("Channel", ["WireProtocol", "Environment", "Bytes", "Basics"]),
-        room("Client", ["Access", "Channel", "Records", "WireProtocol", "Environment", "Bytes", "Basics"]),
-        room(
-            "MartletClient",
-            ["Security", "Client", "Channel", "Reactor", "Records", "WireProtocol", "Environment", "Bytes", "Basics"]),
-        .executableTarget(
-            name: "ProduceConsume", dependencies: ["MartletClient"], path: "Tools/Examples/ProduceConsume",
-            swiftSettings: settings),
-        room(
-            "Metadata",
-            [
-                "Authorization", "Access", "Security", "Controller", "Quotas", "ClusterImage", "Raft", "Channel", "Log",
-                "Records", "WireProtocol", "Configuration", "Environment", "Bytes", "Basics",
-            ]),
-        room(
-            "Replicas",
-            [
-                "Metadata", "Controller", "ClusterImage", "Replication", "Channel", "Log", "Records", "WireProtocol",
-                "Configuration", "Environment", "Bytes", "Basics",
-            ]),
-        room(
-            "Monitoring",
-            [
-                "Authorization", "Access", "Groups", "Replicas", "Metadata", "ClusterImage", "Raft", "Replication", "Log",
-                "Channel",
-                "WireProtocol",
-                "Configuration", "Environment", "Basics",
-            ]),
-        room(
-            "Serving",
-            [
-                "Patterns", "Telemetry", "Authorization", "Access", "Monitoring", "Security", "Replicas", "Metadata", "Groups",
-                "Transactions",
-                "Shares",
-                "Coordination",
-                "Controller", "Quotas", "ClusterImage", "Raft", "Replication", "Log", "Records", "WireProtocol", "Configuration",
-                "Environment", "Bytes", "Basics",
-            ]),
-        room(
-            "Sharing",
-            [
-                "Authorization", "Access", "Serving", "Groups", "Shares", "Coordination", "Monitoring", "Replicas", "Metadata",
-                "ClusterImage",
-                "Replication", "Log", "Records", "WireProtocol", "Configuration", "Environment", "Bytes", "Basics",
-            ]),
-        room(
-            "Administration",
-            [
-                "Groups", "Telemetry", "Authorization", "Access", "Sharing", "Serving", "Monitoring", "Security", "Replicas",
-                "Metadata",
-                "Controller",
-                "Quotas",
-                "ClusterImage", "Replication", "Log", "WireProtocol", "Configuration", "Environment", "Bytes", "Basics",
-            ]),
-        .systemLibrary(name: "CPcre2", path: "Sources/CPcre2", providers: [.apt(["libpcre2-dev"])]),
-        .target(
-            name: "Broker",
-            dependencies: [
-                "Administration", "Authorization", "Access", "Security", "Serving", "Monitoring", "Replicas", "Metadata",
-                "Controller",
-                "ClusterImage", "Raft", "Replication", "Log", "WireProtocol", "Configuration", "Environment", "Bytes", "Basics",
-                "CPcre2",
-            ],
-            swiftSettings: settings(of: "Broker"),
-            linkerSettings: debianLibraries("pcre2-8")),
-        .target(
-            name: "Console",
-            dependencies: [
-                "Http", "Security", "Client", "Access", "Channel", "Records", "Reactor", "WireProtocol", "Configuration",
-                "Environment", "Bytes", "Basics",
-            ],
-            resources: ["console.css", "console.js", "icon.svg"].map { .embedInCode("Assets/\($0)") },
-            swiftSettings: settings(of: "Console")),
-        room(
-            "Admin",
-            [
-                "Console", "Client", "Security", "Http", "Broker", "Monitoring", "Metadata", "Log", "Records", "Reactor",
-                "Configuration",
-                "Environment", "Bytes",
-                "Basics",
-            ]),
-        room(
-            "Commands",
-            [
-                "Access", "Http", "Security", "Client", "Channel", "Log", "Records", "Reactor", "WireProtocol", "Configuration",
-                "Environment", "Bytes", "Basics",
-            ]),
-        .executableTarget(
-            name: "martlet",
-            dependencies: [
-                "Admin", "Administration", "Broker", "Metadata", "Commands", "Security", "ClusterImage", "Log", "Reactor",
-                "Configuration", "Environment", "Bytes", "Basics",
-            ],
-            swiftSettings: settings, linkerSettings: runtime),
-        .target(name: "ProtocolSchema", path: "Tools/ProtocolSchema", swiftSettings: generator),
-        .executableTarget(
-            name: "ProtocolGenerator", dependencies: ["ProtocolSchema"], path: "Tools/ProtocolGenerator",
-            swiftSettings: generator),
-        .plugin(
-            name: "GenerateProtocol", capability: .buildTool(), dependencies: ["ProtocolGenerator"],
-            path: "Tools/GenerateProtocol"),
-        .target(
-            name: "Simulation",
-            dependencies: [
-                "Broker", "Serving", "Replicas", "Metadata", "Client", "Channel", "Groups", "Transactions", "Shares",
-                "Coordination", "Controller", "ClusterImage", "Raft", "Replication", "Log", "Records", "WireProtocol",
-                "Configuration", "Environment", "Bytes", "Basics",
-            ],
-            path: "Tests/Simulation", swiftSettings: settings),
-        .executableTarget(
-            name: "simulate", dependencies: ["Simulation"], path: "Tools/Simulate", swiftSettings: settings),
-        .executableTarget(
-            name: "compaction-bench", dependencies: ["Log", "Records", "Reactor", "Environment", "Bytes", "Basics"],
-            path: "Tools/CompactionBench", swiftSettings: settings),
-        .target(
-            name: "TestKit", dependencies: ["Reactor", "Environment", "Bytes", "Basics"], path: "Tests/Kit",
-            swiftSettings: settings),
-        tests("TidyTests", []),
-        tests("LogTests", ["Log", "Records", "Reactor", "Environment", "Bytes", "Basics", "RecordedData", "TestKit"]),
-        tests("SimulationTests", ["Simulation", "simulate", "Basics"]),
-        tests("BasicsTests", ["Basics"]),
-        tests("BytesTests", ["Bytes", "Basics"]),
-        tests("EnvironmentTests", ["Environment", "Bytes", "Basics"]),
-        tests("WireProtocolTests", ["WireProtocol", "ProtocolSchema", "Bytes", "Basics", "RecordedData"], exclude: ["Peers"]),
-        tests("RecordsTests", ["Records", "Bytes", "Basics"]),
-        tests("SecurityTests", ["Security", "Environment", "Bytes", "Basics"]),
-        tests("ReactorTests", ["Reactor", "Environment", "Bytes", "Basics", "CLinux", "TestKit"]),
-        tests("ConfigurationTests", ["Configuration", "Basics", "RecordedData"]),
-        tests(
-            "ClientTests", ["Client", "Channel", "Records", "WireProtocol", "Environment", "Bytes", "Basics"]),
-        .target(name: "RunningProgram", path: "Tests/RunningProgram", swiftSettings: settings),
-        .target(
-            name: "RecordedData", dependencies: ["RunningProgram"], path: "Tests/Recorded",
-            exclude: ["README.md", "recorded.tar.zst", "unpack"], swiftSettings: settings),
-        tests(
-            "AdminTests", ["Admin", "Http", "Monitoring", "WireProtocol", "Configuration", "Environment", "Bytes", "Basics"]),
-        tests(
-            "TelemetryTests",
-            ["Telemetry", "ClusterImage", "Records", "WireProtocol", "Environment", "Bytes", "Basics", "RecordedData"]),
-        tests("ConsoleTests", ["Console"]),
-        tests("CommandTests", ["martlet", "RunningProgram"]),
-        tests("MartletClientTests", ["MartletClient", "martlet", "RunningProgram"]),
-        tests(
-            "ControllerTests",
-            ["Controller", "ClusterImage", "WireProtocol", "Configuration", "Bytes", "Basics", "TestKit"],
-            exclude: ["Transcripts"]),
-        tests(
-            "ReplicationTests", ["Replication", "Log", "Records", "Reactor", "Environment", "Bytes", "Basics", "TestKit"]),
-        tests(
-            "MetadataTests",
-            ["Metadata", "ClusterImage", "Log", "Records", "WireProtocol", "Reactor", "Environment", "Bytes", "Basics"]),
-        tests("AccessTests", ["Access", "WireProtocol", "Basics"]),
-        tests("QuotasTests", ["Quotas", "ClusterImage", "WireProtocol", "Basics"]),
-        tests("RaftTests", ["Raft", "Basics", "TestKit"], exclude: ["Transcripts"]),
-        tests(
-            "TransactionsTests",
-            ["Transactions", "Coordination", "Log", "Records", "WireProtocol", "Bytes", "Basics", "RecordedData"]),
-        tests(
-            "SharesTests", ["Shares", "Coordination", "Log", "Records", "WireProtocol", "Bytes", "Basics", "RecordedData"]),
-        tests("CoordinationTests", ["Coordination", "Records", "Bytes", "Basics"]),
-        tests(
-            "GroupsTests",
-            [
-                "Patterns", "Groups", "Coordination", "ClusterImage", "Records", "WireProtocol", "Configuration", "Bytes", "Basics",
-                "RecordedData", "TestKit",
-            ],
-            exclude: ["Transcripts"]),
-        tests(
-            "ClusterImageTests",
-            ["ClusterImage", "Log", "Records", "Reactor", "WireProtocol", "Environment", "Bytes", "Basics", "RecordedData"]),
-        tests(
-            "BrokerTests",
-            [
-                "Access", "Administration", "Broker", "Serving", "Security", "ClusterImage", "Replicas", "Metadata", "Raft",
-                "Reactor", "Records",
-                "WireProtocol",
-                "Configuration", "Environment", "Bytes", "Basics", "RecordedData", "TestKit",
-            ]),
-    ]
-)
+// The targets are made by functions with plain types, in several lists: one long literal takes the compiler a quarter of a minute.
+
+func room(_ name: String) -> Target {
+    let (imports, settings) = (dependencies(rooms[name] ?? []), settings(of: name))
+    guard name != "martlet" else {
+        return Target.executableTarget(name: name, dependencies: imports, swiftSettings: settings, linkerSettings: runtime)
+    }
+    let target = Target.target(name: name, dependencies: imports, swiftSettings: settings)
+    switch name {
+    case "WireProtocol": target.plugins = [.plugin(name: "GenerateProtocol")]
+    case "Records":
+        target.linkerSettings = debianLibraries(["z", "lz4", "zstd", "snappy"]) + [LinkerSetting.linkedLibrary("stdc++")]
+    case "Http": target.linkerSettings = debianLibraries(["event_extra", "event_core"])
+    case "Broker": target.linkerSettings = debianLibraries(["pcre2-8"])
+    case "Console": target.resources = ["console.css", "console.js", "icon.svg"].map { Resource.embedInCode("Assets/\($0)") }
+    default: break
+    }
+    return target
+}
+
+func library(_ name: String, apt package: String) -> Target {
+    Target.systemLibrary(name: name, path: "Sources/\(name)", providers: [.apt([package])])
+}
+
+func program(_ name: String, _ imports: [String], path: String) -> Target {
+    Target.executableTarget(name: name, dependencies: dependencies(imports), path: path, swiftSettings: settings)
+}
+
+/// A module that tests use.
+func support(_ name: String, _ imports: [String], path: String, exclude: [String] = []) -> Target {
+    Target.target(name: name, dependencies: dependencies(imports), path: path, exclude: exclude, swiftSettings: settings)
+}
+
+/// `program`: the tests start it.
+func tests(_ name: String, _ imports: [String], program: String? = nil, exclude: [String] = []) -> Target {
+    let target = Target.testTarget(name: name, dependencies: dependencies(imports), exclude: exclude, swiftSettings: settings)
+    if let program { target.dependencies.append(.target(name: program)) }
+    return target
+}
+
+let revision: [CSetting] = [
+    .define("MARTLET_REVISION", to: "\"\(Context.environment["REVISION"] ?? "")\""),
+    .define("MARTLET_QUICK", to: isQuick ? "1" : "0"),
+]
+
+let modulesInC: [Target] = [
+    Target.target(name: "CLinux", cSettings: [.define("_GNU_SOURCE")]),
+    Target.target(name: "CRevision", cSettings: revision),
+    Target.target(name: "COpenSsl", linkerSettings: [.linkedLibrary("dl")]),
+    Target.target(name: "CCurl", linkerSettings: [.linkedLibrary("dl")]),
+    // An archive finds what it needs only behind itself, and SwiftPM names each library once.
+    Target.target(name: "CRe2", linkerSettings: debianLibraries(["re2", "stdc++"])),
+    library("CZlib", apt: "zlib1g-dev"),
+    library("CLZ4", apt: "liblz4-dev"),
+    library("CZstd", apt: "libzstd-dev"),
+    library("CSnappy", apt: "libsnappy-dev"),
+    library("CEvent", apt: "libevent-dev"),
+    library("CPcre2", apt: "libpcre2-dev"),
+]
+
+let tools: [Target] = [
+    Target.target(name: "ProtocolSchema", path: "Tools/ProtocolSchema", swiftSettings: generator),
+    Target.executableTarget(
+        name: "ProtocolGenerator", dependencies: ["ProtocolSchema"], path: "Tools/ProtocolGenerator", swiftSettings: generator),
+    Target.plugin(
+        name: "GenerateProtocol", capability: .buildTool(), dependencies: ["ProtocolGenerator"], path: "Tools/GenerateProtocol"),
+    program("ProduceConsume", ["MartletClient"], path: "Tools/Examples/ProduceConsume"),
+    program("simulate", ["Simulation"], path: "Tools/Simulate"),
+    program("compaction-bench", ["Log", "Reactor"], path: "Tools/CompactionBench"),
+]
+
+let testTargets: [Target] = [
+    support("Simulation", ["Broker", "Client"], path: "Tests/Simulation"),
+    support("TestKit", ["Reactor"], path: "Tests/Kit"),
+    support("RunningProgram", [], path: "Tests/RunningProgram"),
+    support("RecordedData", ["RunningProgram"], path: "Tests/Recorded", exclude: ["README.md", "recorded.tar.zst", "unpack"]),
+    tests("AccessTests", ["Access"]),
+    tests("AdminTests", ["Admin"]),
+    tests("BasicsTests", ["Basics"]),
+    tests("BrokerTests", ["Broker", "Reactor", "RecordedData", "TestKit"]),
+    tests("BytesTests", ["Bytes"]),
+    tests("ClientTests", ["Client"]),
+    tests("ClusterImageTests", ["ClusterImage", "Log", "Reactor", "RecordedData"]),
+    tests("CommandTests", ["RunningProgram"], program: "martlet"),
+    tests("ConfigurationTests", ["Configuration", "RecordedData"]),
+    tests("ConsoleTests", ["Console"]),
+    tests("ControllerTests", ["Controller", "TestKit"], exclude: ["Transcripts"]),
+    tests("CoordinationTests", ["Coordination"]),
+    tests("EnvironmentTests", ["Environment"]),
+    tests("GroupsTests", ["Groups", "RecordedData", "TestKit"], exclude: ["Transcripts"]),
+    tests("LogTests", ["Log", "Reactor", "RecordedData", "TestKit"]),
+    tests("MartletClientTests", ["MartletClient", "RunningProgram"], program: "martlet"),
+    tests("MetadataTests", ["Metadata", "Reactor"]),
+    tests("QuotasTests", ["Quotas"]),
+    tests("RaftTests", ["Raft", "TestKit"], exclude: ["Transcripts"]),
+    tests("ReactorTests", ["Reactor", "TestKit"]),
+    tests("RecordsTests", ["Records"]),
+    tests("ReplicationTests", ["Replication", "Reactor", "TestKit"]),
+    tests("SecurityTests", ["Security"]),
+    tests("SharesTests", ["Shares", "Log", "RecordedData"]),
+    tests("SimulationTests", ["Simulation", "Basics"], program: "simulate"),
+    tests("TelemetryTests", ["Telemetry", "RecordedData"]),
+    tests("TidyTests", []),
+    tests("TransactionsTests", ["Transactions", "Log", "RecordedData"]),
+    tests("WireProtocolTests", ["WireProtocol", "ProtocolSchema", "RecordedData"], exclude: ["Peers"]),
+]
+
+let products: [Product] = [
+    Product.executable(name: "martlet", targets: ["martlet"]), Product.library(name: "MartletClient", targets: ["MartletClient"]),
+]
+let targets: [Target] = Array([modulesInC, rooms.keys.sorted().map(room), tools, testTargets].joined())
+let package = Package(name: "martlet", products: products, targets: targets)

@@ -42,5 +42,11 @@ enum Tree {
         return found.sorted { $0.path < $1.path }
     }
 
+    /// The lines of one file; none if it is missing.
+    static func lines(_ path: String) -> [String] {
+        let text = (try? String(contentsOf: root.appendingPathComponent(path), encoding: .utf8)) ?? ""
+        return text.split(separator: "\n").map(String.init)
+    }
+
     static func swift(_ folder: String) -> [SourceFile] { files(folder, ["swift"]) }
 }

@@ -5,46 +5,12 @@ import Foundation
 import Testing
 
 @Suite struct TidyTests {
-    /// Who may import whom: a room may import those listed, and all that these import.
-    private static let rooms: [String: [String]] = [
-        "Basics": [],
-        "Bytes": ["Basics", "CLinux"],
-        "Environment": ["Bytes"],
-        "WireProtocol": ["Bytes"],
-        "Configuration": ["Basics"],
-        "Records": ["Bytes", "CZlib", "CLZ4", "CZstd", "CSnappy"],
-        "Log": ["Records", "Environment", "Configuration"],
-        "Raft": ["Basics"],
-        "Access": ["WireProtocol"],
-        "ClusterImage": ["Access", "Configuration"],
-        "Authorization": ["ClusterImage", "Environment"],
-        "Quotas": ["ClusterImage"],
-        "Controller": ["ClusterImage"],
-        "Replication": ["Log", "ClusterImage"],
-        "Coordination": ["Records", "ClusterImage"],
-        "Patterns": ["CRe2"],
-        "Groups": ["Coordination", "Patterns"],
-        "Transactions": ["Coordination"],
-        "Shares": ["Coordination"],
-        "Security": ["WireProtocol", "Environment", "COpenSsl", "CCurl"],
-        "Channel": ["WireProtocol", "Environment"],
-        "Reactor": ["Environment", "CLinux", "CRevision"],
-        "Client": ["Access", "Channel", "Records"],
-        "Metadata": ["Authorization", "Controller", "Quotas", "Raft", "Channel", "Log", "Security"],
-        "Replicas": ["Metadata", "Replication"],
-        "Monitoring": ["Replicas", "Groups"],
-        "Telemetry": ["ClusterImage", "Records", "Patterns", "Environment"],
-        "Serving": ["Monitoring", "Transactions", "Shares", "Telemetry", "Patterns"],
-        "Sharing": ["Serving"],
-        "Administration": ["Sharing"],
-        "Broker": ["Administration", "Security", "CPcre2"],
-        "Http": ["Reactor", "CEvent", "CLinux"],
-        "Console": ["Client", "Http", "Security", "Configuration"],
-        "Admin": ["Broker", "Console"],
-        "MartletClient": ["Client", "Reactor", "Security"],
-        "Commands": ["Client", "Log", "Http", "Security"],
-        "martlet": ["Admin", "Commands"],
-    ]
+    /// Who may import whom, as the table in Package.swift says: a room may import those listed, and all that these import.
+    private static let rooms: [String: [String]] = {
+        let table = Tree.lines("Package.swift").drop { !$0.hasPrefix("let rooms:") }.dropFirst().prefix { $0 != "]" }
+        let rows = table.map { row in row.split { !$0.isLetter && !$0.isNumber }.map(String.init) }
+        return Dictionary(uniqueKeysWithValues: rows.map { ($0[0], Array($0.dropFirst())) })
+    }()
 
     /// Modules of the toolchain, and the rooms that may import them.
     private static let toolchain: [String: Set<String>] = [
@@ -68,6 +34,16 @@ import Testing
             for name in file.imports where !allowed.contains(name) {
                 Issue.record("\(file.path) imports \(name)")
             }
+        }
+    }
+
+    @Test func `the page on the architecture has each room, below all that it imports`() throws {
+        let table = Tree.lines("Docs/architecture.md").drop { $0 != "## Rooms" }.dropFirst().prefix { !$0.hasPrefix("## ") }
+        let cells = table.filter { $0.hasPrefix("| `") }.map { $0.split(separator: "|")[0] }
+        let named = cells.flatMap { cell in cell.split { !$0.isLetter && !$0.isNumber }.map(String.init) }
+        #expect(Set(named) == Set(Self.rooms.keys).union(Self.rooms.values.joined()))
+        for (index, room) in named.enumerated() {
+            #expect(Set(Self.rooms[room] ?? []).isSubset(of: named[..<index]), "\(room) stands above what it imports")
         }
     }
 
@@ -210,17 +186,12 @@ import Testing
 
     @Test func `paths that the documentation names exist`() {
         let documents = Tree.files("Docs", ["md"]) + Tree.files("Protocol", ["md"])
-        for document in documents + [SourceFile(path: "README.md", lines: Self.readme)] {
+        for document in documents + [SourceFile(path: "README.md", lines: Tree.lines("README.md"))] {
             for path in document.lines.flatMap(Self.paths) {
                 let url = Tree.root.appendingPathComponent(path)
                 #expect(FileManager.default.fileExists(atPath: url.path), "\(document.path) names \(path)")
             }
         }
-    }
-
-    private static var readme: [String] {
-        let text = (try? String(contentsOf: Tree.root.appendingPathComponent("README.md"), encoding: .utf8)) ?? ""
-        return text.split(separator: "\n").map(String.init)
     }
 
     /// Names in backticks that begin with a top-level folder.
