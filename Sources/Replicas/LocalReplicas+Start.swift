@@ -110,7 +110,7 @@ extension LocalReplicas {
         }
         var fields = [("partition", "\(id)"), ("reason", "\(failed.reason)")]
         if case .corrupt = failed.reason {
-            let repair = "martlet log repair \(failed.folder.path)"
+            let repair = "martlet log repair \(failed.folder.path.shellWord)"
             fields.append(("help", "if no other replica leads and fills the log anew: stop the broker and run \(repair)"))
         }
         logger.error("log", "quarantined", fields, isEvery: true)

@@ -87,7 +87,7 @@ enum TryCommand {
             } catch {
                 throw Failure(
                     "port \(port) cannot be used: \(error). Stop the other program, perhaps a broker or another cluster, or begin a "
-                        + "cluster on other ports: martlet cluster try \(folder)-2 --ports 19092,19192,19292")
+                        + "cluster on other ports: martlet cluster try \((folder + "-2").shellWord) --ports 19092,19192,19292")
             }
         }
     }

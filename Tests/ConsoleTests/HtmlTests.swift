@@ -12,6 +12,10 @@ import Console
         #expect(html.text == "<p title=\"\(escaped)\">\(escaped)</p>")
     }
 
+    @Test func `a sign with an accent behind it is escaped, too`() {
+        #expect(("\("\"\u{301}<\u{301}")" as Html).text == "&quot;\u{301}&lt;\u{301}")
+    }
+
     @Test func `markup in markup is not escaped again`() {
         let inner: Html = "<b>\("1 < 2")</b>"
         #expect(("<p>\(inner)</p>" as Html).text == "<p><b>1 &lt; 2</b></p>")

@@ -29,6 +29,19 @@ import Testing
         }
     }
 
+    @Test func `no switch over characters looks for such a sign`() throws {
+        let choice = try NSRegularExpression(pattern: #"^\s*case .*\#(Self.sign)(,|:)"#)
+        for file in Tree.swift("Sources") where !Self.isAllowed(file.path) {
+            for (index, line) in file.lines.enumerated() {
+                guard choice.firstMatch(in: line, range: NSRange(line.startIndex..., in: line)) != nil else { continue }
+                let function = file.lines[..<index].reversed().prefix { $0 != "    }" }.joined()
+                #expect(
+                    ["unicodeScalars", "utf8", "Unicode.Scalar", "UnicodeScalar"].contains { function.contains($0) },
+                    "\(file.path):\(index + 1) compares characters: a sign with an accent behind it is another one")
+            }
+        }
+    }
+
     /// These read texts with quotation marks, and write none.
     private static func isAllowed(_ path: String) -> Bool {
         ["Sources/Client/BrokerAddresses.swift", "Sources/Metadata/Storage/MetadataStore.swift"].contains(path)

@@ -81,7 +81,7 @@ package enum ProfileCommand {
         let isFirst = profiles.current == nil && profiles.names.allSatisfy { $0 == name }
         try profiles.save(properties, as: name)
         if isFirst { try profiles.use(name) }
-        let state = profiles.current == name ? "commands use it" : "martlet profile use \(name) makes commands use it"
+        let state = profiles.current == name ? "commands use it" : "martlet profile use \(name.shellWord) makes commands use it"
         if !arguments.has("-q") { Diagnostics.print("saved the profile \(name); \(state)") }
         return 0
     }

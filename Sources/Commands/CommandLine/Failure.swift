@@ -81,7 +81,7 @@ extension Failure {
     static func noTopic(_ name: String) -> Failure {
         var failure = Failure("topic '\(name.printable)' does not exist", .notFound)
         failure.cause = .refused(.unknownTopicOrPartition, "")
-        failure.remedy = "create it with `martlet topic create \(name.printable)`"
+        failure.remedy = "create it with `martlet topic create \(name.shellWord)`"
         return failure
     }
 

@@ -197,12 +197,12 @@ extension Session {
         }
         if case .failure(.refused(.unknownTopicOrPartition, _)) = found {
             return
-                "topic \(topic) is missing; unless the brokers create it, run: martlet topic create \(topic) -c \(setting)"
+                "topic \(topic.printable) is missing; unless the brokers create it, run: martlet topic create \(topic.shellWord) -c \(setting)"
         }
         guard let enabled = try? values(of: DeadLetterTopic.enabledKey, for: [.topic(topic)])[topic], enabled != "true" else {
             return nil
         }
-        return "topic \(topic) takes no dead letters; run: martlet topic set \(topic) \(setting)"
+        return "topic \(topic.printable) takes no dead letters; run: martlet topic set \(topic.shellWord) \(setting)"
     }
 }
 

@@ -1,6 +1,6 @@
 // Names in commands that people copy into a shell.
 
-import Client
+import Basics
 import Foundation
 import Testing
 

@@ -1,7 +1,5 @@
 // Names in commands that people copy into a shell. Clients choose the names of groups, and a shell would run what follows a semicolon.
 
-internal import Basics
-
 extension StringProtocol {
     /// The text as one word of a shell such as bash or zsh: as it is, or in quotation marks.
     package var shellWord: String {
