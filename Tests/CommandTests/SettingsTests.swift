@@ -93,6 +93,24 @@ import Testing
         #expect(try broker.martlet("topic", "unset", "t", "retention.ms").code == 0)
     }
 
+    @Test func `a change of all brokers that deletes records is made only when it is meant`() throws {
+        let broker = try RunningBroker(["log.retention.ms=86400000"])
+        for topic in ["a", "b", "kept"] {
+            try broker.create(topic)
+            #expect(try broker.martlet("produce", topic, input: Data("1\n2\n".utf8)).code == 0)
+        }
+        #expect(try broker.martlet("topic", "set", "kept", "retention.ms=30d").code == 0)
+        let shown = try broker.martlet("cluster", "set", "log.retention.ms=7")
+        #expect(shown.code == 2 && shown.errors.contains("deletes all 4 records in 2 topics within minutes"), "\(shown.errors)")
+        #expect(try value("retention.ms", "a", broker) == "86400000")
+        #expect(try broker.martlet("cluster", "set", "log.retention.bytes=10", "log.retention.ms=2d").code == 2)
+        #expect(try broker.martlet("cluster", "set", "log.retention.ms=2d").code == 0)
+        // Without the setting that of the file counts again, which is shorter, but not too short for these records.
+        #expect(try broker.martlet("cluster", "unset", "log.retention.ms").code == 0)
+        #expect(try broker.martlet("cluster", "set", "log.retention.ms=7", "-y").code == 0)
+        #expect(try value("retention.ms", "a", broker) == "7")
+    }
+
     // MARK: Records
 
     private func begins(_ topic: String, _ broker: RunningBroker) throws -> [String] {

@@ -83,6 +83,8 @@ package struct ConfigEntry: Hashable, Sendable {
     package var isSensitive: Bool
     /// The source in the protocol, which `sourceName` explains; -1 if unknown.
     package var source: Int8
+    /// The values that the key has in each source, also those that another one hides.
+    var layers: [Int8: String] = [:]
 
     /// The source as a word.
     package var sourceName: String {
@@ -126,13 +128,23 @@ extension Admin {
         _ owners: [ConfigResource], key: String, deadline: Instant,
         completion: @escaping (Result<[String: String], ClientError>) -> Void
     ) {
+        configs(owners, keys: [key], deadline: deadline) { result in
+            completion(result.map { found in found.compactMapValues { $0.first?.value } })
+        }
+    }
+
+    /// Returns the entries `keys` of several topics or groups by their names.
+    package func configs(
+        _ owners: [ConfigResource], keys: [String], deadline: Instant,
+        completion: @escaping (Result<[String: [ConfigEntry]], ClientError>) -> Void
+    ) {
         guard !owners.isEmpty else { return completion(.success([:])) }
         let request = DescribeConfigsRequest {
             $0.resources = owners.map { owner in
                 DescribeConfigsRequest.DescribeConfigsResource {
                     $0.resourceType = owner.type
                     $0.resourceName = owner.name
-                    $0.configurationKeys = [key]
+                    $0.configurationKeys = keys
                 }
             }
         }
@@ -141,10 +153,7 @@ extension Admin {
         } completion: { result in
             completion(
                 result.map { response in
-                    let found = response.results.compactMap { item in
-                        item.configs.first { $0.name == key }?.value.map { (item.resourceName, $0) }
-                    }
-                    return Dictionary(found) { first, _ in first }
+                    Dictionary(response.results.map { ($0.resourceName, Self.entries($0)) }) { first, _ in first }
                 })
         }
     }
@@ -155,6 +164,7 @@ extension Admin {
         completion: @escaping (Result<[ConfigEntry], ClientError>) -> Void
     ) {
         let request = DescribeConfigsRequest {
+            $0.includeSynonyms = true
             $0.resources = [
                 DescribeConfigsRequest.DescribeConfigsResource {
                     $0.resourceType = resource.type
@@ -179,9 +189,11 @@ extension Admin {
 
     private static func entries(_ item: DescribeConfigsResponse.DescribeConfigsResult) -> [ConfigEntry] {
         item.configs.map { config in
-            ConfigEntry(
+            var entry = ConfigEntry(
                 name: config.name, value: config.value, isReadOnly: config.readOnly, isSensitive: config.isSensitive,
                 source: config.configSource)
+            for layer in config.synonyms where layer.name == config.name { entry.layers[layer.source] = layer.value }
+            return entry
         }.sorted { $0.name < $1.name }
     }
 

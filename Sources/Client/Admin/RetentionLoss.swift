@@ -1,42 +1,122 @@
-// The records that a change of a topic's settings would delete: its oldest ones, by their age or by the size of the partitions.
+// The records that a change of settings would delete: the oldest ones of a topic, or of all topics that follow the brokers' settings, by
+// their age or by the size of the partitions.
 
 package import Basics
 internal import Channel
 internal import Environment
 internal import WireProtocol
 
-/// The oldest records of a topic that a change of its settings would delete.
+/// The oldest records that a change of settings would delete.
 package struct RetentionLoss: Hashable, Sendable {
     /// How many records go at most: a log loses whole segments, and compaction may have taken some records before.
     package var records: Int64 = 0
-    /// The number of all records of the topic.
+    /// The number of all records of the topics that the change concerns.
     package var all: Int64 = 0
     /// The records that go for their age are older.
     package var before: Timestamp?
+    /// The topics that lose records.
+    package var topics: Set<String> = []
+    /// Partitions whose leaders have not said which records they have.
+    var unknownCount = 0
 
     /// The loss in words, behind `deletes`.
     package var text: String {
-        guard records < all else { return all == 1 ? "the only record" : "all \(all) records" }
-        return "up to \(records) of \(all) records" + (before.map { " (those from before \(TimeExpression.text($0)))" } ?? "")
+        guard unknownCount > 0 else { return knownText }
+        let unknown =
+            "an unknown number of records in \(unknownCount) partition\(unknownCount == 1 ? "" : "s") that cannot be read now"
+        return records > 0 ? "\(knownText), and \(unknown)," : unknown
+    }
+
+    private var knownText: String {
+        let place = topics.count == 1 ? topics.first.map { " in \($0.printable)" } ?? "" : " in \(topics.count) topics"
+        guard records < all else { return (all == 1 ? "the only record" : "all \(all) records") + place }
+        let age = before.map { " (those from before \(TimeExpression.text($0)))" } ?? ""
+        return "up to \(records) of \(all) records\(age)\(place)"
+    }
+
+    static func += (left: inout RetentionLoss, right: RetentionLoss) {
+        left.records += right.records
+        left.all += right.all
+        left.unknownCount += right.unknownCount
+        left.before = [left.before, right.before].compactMap(\.self).max()
+        left.topics.formUnion(right.topics)
     }
 }
 
 extension WaitingClient {
-    /// Returns the records of `topic` that `changes` would delete; nil if there are none. An error that the change will meet itself is
-    /// none here.
+    /// Returns the records that `changes` of a topic or of brokers would delete; nil if there are none. An error that the change will
+    /// meet itself is none here.
     package func retentionLoss(
-        of topic: String, by changes: [ConfigChange], now: Timestamp
+        of resource: ConfigResource, by changes: [ConfigChange], now: Timestamp
     ) throws(ClientError) -> RetentionLoss? {
-        guard changes.contains(where: { Retention.keys.contains($0.name) }) else { return nil }
         do throws(ClientError) {
-            let present = Retention(try values(of: .topic(topic)))
-            let next = Retention(try values(of: .topic(topic)).merging(try newValues(changes)) { _, new in new })
-            guard next.isShorter(than: present) else { return nil }
-            let loss = try loss(of: topic, by: next, now)
-            return loss.records > 0 ? loss : nil
+            var loss = RetentionLoss()
+            for (retention, topics) in try shortened(resource, by: changes) {
+                loss += try self.loss(of: topics, by: retention, now)
+            }
+            return loss.records > 0 || loss.unknownCount > 0 ? loss : nil
         } catch {
             if case .refused = error { return nil }
             throw error
+        }
+    }
+
+    /// The topics that will keep their records for a shorter time or up to a smaller size, by what will count.
+    private func shortened(
+        _ resource: ConfigResource, by changes: [ConfigChange]
+    ) throws(ClientError) -> [Retention: [String]] {
+        switch resource {
+        case .topic(let topic):
+            guard changes.contains(where: { Retention.keys.contains($0.name) }) else { return [:] }
+            let present = try values(of: resource)
+            let next = Retention(present.merging(try newValues(changes, after: present)) { _, new in new })
+            return next.isShorter(than: Retention(present)) ? [next: [topic]] : [:]
+        case .broker(let node):
+            guard changes.contains(where: { change in Retention.keys.contains { change.name == "log.\($0)" } }) else { return [:] }
+            return try shortened(by: changes, of: node)
+        default: return [:]
+        }
+    }
+
+    /// The topics that have no settings of their own where `changes` of the brokers' ones shorten them.
+    private func shortened(by changes: [ConfigChange], of node: NodeId?) throws(ClientError) -> [Retention: [String]] {
+        guard let described = node == nil ? try firstBroker : node else { return [:] }
+        let entries: [ConfigEntry] = try ask { admin, deadline, done in
+            admin.describeConfigs(.broker(described), deadline: deadline, completion: done)
+        }
+        // The sources of the protocol: that of one broker hides that of all, and this one the file and the default.
+        let source: Int8 = node == nil ? 3 : 2
+        var (present, next): ([String: String], [String: String]) = ([:], [:])
+        for entry in entries {
+            var layers = entry.layers.filter { $0.key >= source }
+            present[entry.name] = layers.min { $0.key < $1.key }?.value
+            for change in changes where change.name == entry.name { layers[source] = change.value(after: present[entry.name]) }
+            next[entry.name] = layers.min { $0.key < $1.key }?.value
+        }
+        let topics: [TopicInfo] = try ask { admin, deadline, done in admin.listTopics(deadline: deadline, completion: done) }
+        var found: [Retention: [String]] = [:]
+        for start in stride(from: 0, to: topics.count, by: 500) {
+            let part = topics[start..<min(start + 500, topics.count)].map { ConfigResource.topic($0.name) }
+            let settings: [String: [ConfigEntry]] = try ask { admin, deadline, done in
+                admin.configs(part, keys: Retention.keys.sorted(), deadline: deadline, completion: done)
+            }
+            for (topic, entries) in settings {
+                let own = Dictionary(
+                    entries.compactMap { entry in entry.sourceName == "topic" ? entry.value.map { (entry.name, $0) } : nil }
+                ) { first, _ in first }
+                let retention = Retention(own, defaults: next)
+                if retention.isShorter(than: Retention(own, defaults: present)) { found[retention, default: []].append(topic) }
+            }
+        }
+        return found
+    }
+
+    private var firstBroker: NodeId? {
+        get throws(ClientError) {
+            let cluster: ClusterDescription = try ask { admin, deadline, done in
+                admin.describeCluster(deadline: deadline, completion: done)
+            }
+            return cluster.brokers.map(\.id).min()
         }
     }
 
@@ -48,23 +128,21 @@ extension WaitingClient {
     }
 
     /// The values after the changes. A setting that is removed has that of the brokers.
-    private func newValues(_ changes: [ConfigChange]) throws(ClientError) -> [String: String] {
+    private func newValues(_ changes: [ConfigChange], after present: [String: String]) throws(ClientError) -> [String: String] {
         var values: [String: String] = [:]
-        for change in changes where Retention.keys.contains(change.name) { values[change.name] = change.value }
-        let removed = changes.filter { $0.operation == .delete && Retention.keys.contains($0.name) }.map(\.name)
-        guard !removed.isEmpty else { return values }
-        let cluster: ClusterDescription = try ask { admin, deadline, done in
-            admin.describeCluster(deadline: deadline, completion: done)
+        for change in changes where Retention.keys.contains(change.name) {
+            values[change.name] = change.value(after: present[change.name])
         }
-        guard let broker = cluster.brokers.first else { return values }
-        let defaults = try self.values(of: .broker(broker.id))
+        let removed = changes.filter { $0.operation == .delete && Retention.keys.contains($0.name) }.map(\.name)
+        guard !removed.isEmpty, let broker = try firstBroker else { return values }
+        let defaults = try self.values(of: .broker(broker))
         for key in removed { values[key] = Retention.brokerValue(of: key, in: defaults) }
         return values
     }
 
-    private func loss(of topic: String, by retention: Retention, _ now: Timestamp) throws(ClientError) -> RetentionLoss {
+    private func loss(of topics: [String], by retention: Retention, _ now: Timestamp) throws(ClientError) -> RetentionLoss {
         let described: [TopicInfo] = try ask { admin, deadline, done in
-            admin.describeTopics([topic], deadline: deadline, completion: done)
+            admin.describeTopics(topics, deadline: deadline, completion: done)
         }
         let partitions = described.flatMap { topic in topic.partitions.map { TopicPartition(topic.name, $0.partition) } }
         // Brokers look for old records every five minutes by default. What will be too old then goes, too.
@@ -75,7 +153,6 @@ extension WaitingClient {
             let requested = partitions.flatMap { partition in specs.map { (partition, $0) } }
             admin.listOffsets(requested, readsCommitted: false, deadline: deadline, completion: done)
         }
-        if let error = found.lazy.compactMap(\.error).first { throw error }
         let sizes: [ReplicaSize] =
             retention.bytes == nil
             ? []
@@ -83,24 +160,43 @@ extension WaitingClient {
                 let admin = Admin(client)
                 admin.sizes(of: described, deadline: client.loop.now + .seconds(5), completion: done)
             }
-        let offsets = Dictionary(grouping: found, by: \.partition)
+        let offsets = Dictionary(grouping: found.filter { $0.error == nil }, by: \.partition)
+        let bytes = Dictionary(sizes.map { ($0.partition, $0.bytes) }) { first, _ in first }
         var loss = RetentionLoss()
         for partition in partitions {
             func offset(_ spec: OffsetSpec) -> Int64? { offsets[partition]?.first { $0.spec == spec }?.offset.rawValue }
-            guard let start = offset(.start), let end = offset(.end), end > start else { continue }
+            guard let start = offset(.start), let end = offset(.end) else {
+                loss.unknownCount += 1
+                continue
+            }
+            guard end > start else { continue }
             loss.all += end - start
             // No offset: all records are older.
             let old = oldest.flatMap { offset(.time($0)) }.map { $0 < 0 ? end - start : $0 - start } ?? 0
             if old > 0 { loss.before = oldest }
-            let bytes = sizes.first { $0.partition == partition }?.bytes ?? 0
-            loss.records += max(old, retention.excess(of: bytes, count: end - start))
+            let lost = max(old, retention.excess(of: bytes[partition] ?? 0, count: end - start))
+            loss.records += lost
+            if lost > 0 { loss.topics.insert(partition.topic) }
         }
         return loss
     }
 }
 
+extension ConfigChange {
+    /// The value of the key after this change of `present`; nil if the change removes it.
+    fileprivate func value(after present: String?) -> String? {
+        let (old, named) = ((present ?? "").split(separator: ","), (value ?? "").split(separator: ","))
+        switch operation {
+        case .set: return value
+        case .delete: return nil
+        case .append: return (old + named).joined(separator: ",")
+        case .subtract: return old.filter { !named.contains($0) }.joined(separator: ",")
+        }
+    }
+}
+
 /// When a topic deletes its oldest records.
-private struct Retention {
+private struct Retention: Hashable {
     static let keys: Set<String> = ["cleanup.policy", "retention.ms", "retention.bytes"]
 
     /// The greatest age in milliseconds, and the greatest size of a partition. Nil without a limit.
@@ -111,6 +207,12 @@ private struct Retention {
         let deletes = values["cleanup.policy"]?.contains("delete") ?? true
         func limit(_ key: String) -> Int64? { deletes ? values[key].flatMap { Int64($0) }.flatMap { $0 < 0 ? nil : $0 } : nil }
         (time, bytes) = (limit("retention.ms"), limit("retention.bytes"))
+    }
+
+    /// For a topic with `own` values, where the others are those of the brokers.
+    init(_ own: [String: String], defaults: [String: String]) {
+        let inherited = Retention.keys.filter { own[$0] == nil }
+        self.init(inherited.reduce(into: own) { values, key in values[key] = Retention.brokerValue(of: key, in: defaults) })
     }
 
     func isShorter(than other: Retention) -> Bool {

@@ -28,10 +28,11 @@ struct SettingsOwner: Sendable {
     /// The name in the examples.
     private var sample: String { argument.map { $0 == "TOPIC" ? " logs" : " readers" } ?? "" }
     private var changeOptions: [OptionSpec] {
+        let question = OptionSpec("-y", "--yes", "Do not ask for confirmation if the change deletes records.")
         switch noun {
-        case "cluster": [OptionSpec("--node", value: "ID", "Change only this broker. Default: all brokers.")]
-        case "topic": [OptionSpec("-y", "--yes", "Do not ask for confirmation if the change deletes records.")]
-        default: []
+        case "cluster": return [OptionSpec("--node", value: "ID", "Change only this broker. Default: all brokers."), question]
+        case "topic": return [question]
+        default: return []
         }
     }
 
@@ -130,10 +131,8 @@ struct SettingsOwner: Sendable {
     private func alter(
         _ arguments: Arguments, _ resource: ConfigResource, _ changes: [ConfigChange], _ session: Session
     ) throws -> Int32 {
-        if case .topic(let name) = resource, !arguments.has("-y"),
-            let loss = try session.retentionLoss(of: name, by: changes, now: SystemClock().wallClock)
-        {
-            try arguments.confirm("\(texts(changes)) deletes \(loss.text) in \(name.printable) within minutes. Change it?")
+        if !arguments.has("-y"), let loss = try session.retentionLoss(of: resource, by: changes, now: SystemClock().wallClock) {
+            try arguments.confirm("\(texts(changes)) deletes \(loss.text) within minutes. Change it?")
         }
         let _: Bool = try session.admin { admin, deadline, done in
             admin.alterConfigs(resource, changes, deadline: deadline) { result in done(result.map { true }) }

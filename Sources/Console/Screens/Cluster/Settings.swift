@@ -81,17 +81,11 @@ enum Settings {
             \(Layout.token(visit.person))
             <div class="grow">\(key.html)</div><datalist id="settings">\(options)</datalist>
             <div class="grow">\(field.html)</div>
-            \(mayDelete(resource))
+            \(Field.box("It may delete records", "mayDelete", isChecked: false))
             <span class="actions"><button name="action" value="set">Set</button>
             <button class="quiet" name="action" value="delete">Back to the default</button></span>
             </form>
             """
-    }
-
-    /// Some settings of topics delete records.
-    private static func mayDelete(_ resource: ConfigResource) -> Html {
-        guard case .topic = resource else { return .none }
-        return Field.box("It may delete records", "mayDelete", isChecked: false)
     }
 
     /// Makes the change that the form of the page asks for.
@@ -100,8 +94,8 @@ enum Settings {
         guard !form["key"].isEmpty else { throw Problem("Name a setting. Nothing was changed.") }
         let isSet = form["action"] == "set"
         let change = ConfigChange(form["key"], isSet ? .set : .delete, isSet ? form["value"] : nil)
-        if case .topic(let name) = resource, !form.has("mayDelete"),
-            let loss = try visit.person.retentionLoss(of: name, by: [change], now: visit.person.environment.clock.wallClock)
+        if !form.has("mayDelete"),
+            let loss = try visit.person.retentionLoss(of: resource, by: [change], now: visit.person.environment.clock.wallClock)
         {
             throw Problem(
                 "This deletes \(loss.text) within minutes. Nothing was changed. If you mean it, check “It may delete records”.")
