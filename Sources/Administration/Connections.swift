@@ -11,7 +11,8 @@ internal import Serving
 internal import WireProtocol
 
 /// The entries `connection.<number>`: client id, software, version, principal, address, listener, then milliseconds since its
-/// begin, since the last request or response, and until the end of a quota's wait (empty without one).
+/// begin, since the last request or response, and until the end of a quota's wait (empty without one); then the bytes that it receives and
+/// sends a second.
 enum ConnectionExplanation {
     /// The names of all entries begin with this.
     static let prefix = "connection."
@@ -38,6 +39,7 @@ extension OpenConnection {
         Explanations.joined([
             software?.clientId ?? "", software?.name ?? "", software?.version ?? "", "\(principal)", "\(address)", listener,
             "\(age.wholeMilliseconds)", "\(silence.wholeMilliseconds)", throttled.map { "\($0.wholeMilliseconds)" } ?? "",
+            "\(rates.received)", "\(rates.sent)",
         ])
     }
 }

@@ -16,10 +16,12 @@ package struct OpenConnection: Sendable {
     package var silence: Duration
     /// Time for which a quota still makes the client wait; nil if none does.
     package var throttled: Duration?
+    /// Bytes a second in the last seconds.
+    package var rates: (received: Int, sent: Int)
 
     package init(
         number: UInt64, software: ClientSoftware?, principal: Principal, address: SocketAddress, listener: String, age: Duration,
-        silence: Duration, throttled: Duration?
+        silence: Duration, throttled: Duration?, rates: (received: Int, sent: Int)
     ) {
         self.number = number
         self.software = software
@@ -29,5 +31,6 @@ package struct OpenConnection: Sendable {
         self.age = age
         self.silence = silence
         self.throttled = throttled
+        self.rates = rates
     }
 }

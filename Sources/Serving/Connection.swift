@@ -100,7 +100,7 @@ final class Connection: TransportHandler {
     /// The last heartbeat, until it has its response.
     private var heartbeat: (slot: UInt64, frame: ByteSlice)?
     private var cachedHeartbeat: CachedHeartbeat?
-    private(set) var lastActive: Instant
+    private(set) var traffic: ConnectionTraffic
     /// The client id of the last request.
     private var clientId: String?
     /// The login of the client has ended: the next request must begin another one (KIP-368).
@@ -112,7 +112,7 @@ final class Connection: TransportHandler {
         self.shard = shard
         self.listener = listener
         openedAt = shard.loop.now
-        lastActive = openedAt
+        traffic = ConnectionTraffic(openedAt: openedAt)
         assembler = FrameAssembler(lengthMax: shard.limits.requestBytesMax, buffers: shard.loop.buffers)
     }
 
@@ -130,7 +130,7 @@ final class Connection: TransportHandler {
     }
 
     func received(_ bytes: ByteSlice, isInTarget: Bool) {
-        lastActive = shard.loop.now
+        traffic.received(bytes.count, at: shard.loop.now)
         do {
             try assembler.receive(bytes, isInTarget: isInTarget) { frame in handleFrame(frame) }
         } catch {
@@ -195,11 +195,11 @@ final class Connection: TransportHandler {
         shard.hold(frame.count - countedPartialBytes)
         partial = .none
         guard !requests.hasWaiting, mayBegin, requests.admits(frame) else {
-            requests.append(frame, arrivedAt: lastActive)
+            requests.append(frame, arrivedAt: traffic.lastActive)
             return adjustReading()
         }
         if !repeatHeartbeatResponse(to: frame) {
-            startRequest(frame, arrivedAt: lastActive, startedAt: lastActive)
+            startRequest(frame, arrivedAt: traffic.lastActive, startedAt: traffic.lastActive)
             adjustReading()
         }
     }
@@ -230,7 +230,8 @@ final class Connection: TransportHandler {
         shard.counters.bytesIn += frame.count
         trackHeartbeats(cachedHeartbeat.key)
         shard.release(frame.count)
-        shard.counters.times.finishedAtOnce(.group, at: lastActive)
+        shard.counters.times.finishedAtOnce(.group, at: traffic.lastActive)
+        for index in response.indices { handedOverByteCount += response[index].count }
         transport.send(response)
         return true
     }
@@ -422,7 +423,7 @@ final class Connection: TransportHandler {
     }
 
     func sent() {
-        lastActive = shard.loop.now
+        traffic.sent(total: handedOverByteCount - transport.unsentCount, at: shard.loop.now)
         if !unsent.isEmpty {
             let sentByteCount = handedOverByteCount - transport.unsentCount
             let count = unsent.prefix { $0.end <= sentByteCount }.count

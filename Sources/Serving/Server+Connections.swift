@@ -77,7 +77,8 @@ extension Shard {
             OpenConnection(
                 number: number(of: connection), software: connection.software, principal: connection.origin.principal,
                 address: connection.origin.remoteAddress, listener: connection.listener, age: loop.now - connection.openedAt,
-                silence: loop.now - connection.lastActive, throttled: connection.mutedUntil.map { $0 - loop.now })
+                silence: loop.now - connection.traffic.lastActive, throttled: connection.mutedUntil.map { $0 - loop.now },
+                rates: connection.traffic.rates(at: loop.now, openedAt: connection.openedAt))
         }
     }
 

@@ -286,14 +286,16 @@ package final class Shard {
         for connection in slow.sorted(by: { $0.number < $1.number }) {
             connection.close("its request arrived too slowly")
         }
-        let idle = connections.values.filter { now - $0.lastActive > limit }
+        let idle = connections.values.filter { now - $0.traffic.lastActive > limit }
         for connection in idle.sorted(by: { $0.number < $1.number }) { connection.close("idle") }
     }
 
     /// Closes the connection of a client that has been silent for longest; returns false if there is none.
     func closeIdlest() -> Bool {
         let clients = connections.values.filter { !server.isForNodes($0.listener) }
-        guard let idlest = clients.min(by: { ($0.lastActive, $0.number) < ($1.lastActive, $1.number) }) else { return false }
+        guard let idlest = clients.min(by: { ($0.traffic.lastActive, $0.number) < ($1.traffic.lastActive, $1.number) }) else {
+            return false
+        }
         idlest.close("a node needs its place (max.connections)")
         return true
     }

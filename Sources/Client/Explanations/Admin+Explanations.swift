@@ -20,6 +20,9 @@ package struct ConnectionInfo: Hashable, Sendable {
     package var idleTime: Duration = .zero
     /// Time for which a quota still makes the client wait; nil if none does.
     package var throttled: Duration?
+    /// Bytes a second that the broker receives and sends there; nil from a broker of an earlier release.
+    package var received: Int64?
+    package var sent: Int64?
 }
 
 /// A client that pushes metrics (KIP-714).
@@ -168,6 +171,7 @@ extension ConnectionInfo {
         (principal, address, listener) = (parts[3], parts[4], parts[5])
         (age, idleTime) = (.milliseconds(Int64(parts[6]) ?? 0), .milliseconds(Int64(parts[7]) ?? 0))
         throttled = Int64(parts[8]).map { .milliseconds($0) }
+        if parts.count > 10 { (received, sent) = (Int64(parts[9]), Int64(parts[10])) }
     }
 }
 

@@ -54,8 +54,8 @@ enum ConnectionPages {
         var table = Table(
             "Clients",
             [
-                .text("Client"), .text("Software"), .text("User"), .text("From"), .number("Connections"), .number("Silent for"),
-                .text("State"),
+                .text("Client"), .text("Software"), .text("User"), .text("From"), .number("Connections"), .number("Writes"),
+                .number("Reads"), .number("Silent for"), .text("State"),
             ])
         table.empty = "No client is connected."
         let clients = Dictionary(grouping: connections) { [$0.clientId, $0.software, $0.principal] }.values.sorted { left, right in
@@ -70,6 +70,7 @@ enum ConnectionPages {
             return [
                 "<a href=\"?\(link)\">\(first.name)</a>", "\(first.software)", "\(first.user)",
                 "\(hosts[0])\(hosts.count > 1 ? " and \(hosts.count - 1) more" : "")", "\(Figures.count(own.count))",
+                rate(own.compactMap(\.received)), rate(own.compactMap(\.sent)),
                 "\(own.map(\.idleTime).min().map { TimeExpression.text($0) } ?? "–")",
                 state(own.lazy.compactMap(\.throttled).max()),
             ]
@@ -81,8 +82,8 @@ enum ConnectionPages {
         var table = Table(
             "Connections",
             [
-                .text("Client"), .text("Software"), .text("User"), .text("Address"), .text("Broker"), .number("Open for"),
-                .number("Silent for"), .text("State"), .text(""),
+                .text("Client"), .text("Software"), .text("User"), .text("Address"), .text("Broker"), .number("Writes"),
+                .number("Reads"), .number("Open for"), .number("Silent for"), .text("State"), .text(""),
             ])
         table.empty =
             visit.query["q"].isEmpty ? "The client has no connection any more." : "No connection has “\(visit.query["q"])”."
@@ -94,6 +95,9 @@ enum ConnectionPages {
         throttled.map { Layout.mark(.warning, "waits for \(TimeExpression.text($0))") } ?? Layout.mark(.good, "open")
     }
 
+    /// Bytes a second of some connections; nothing where their brokers do not say it.
+    private static func rate(_ bytes: [Int64]) -> Html { bytes.isEmpty ? "–" : "\(Figures.bytes(bytes.reduce(0, +)))/s" }
+
     private static func row(_ connection: ConnectionInfo, _ person: Person) -> [Html] {
         let fields = [(name: "broker", value: "\(connection.broker)"), (name: "number", value: "\(connection.number)")]
         let close = ActionButton(
@@ -102,6 +106,7 @@ enum ConnectionPages {
         return [
             "\(connection.name)", "\(connection.software)", "\(connection.user)", "\(connection.address)",
             "\(connection.broker.rawValue) <span class=\"off\">\(connection.listener)</span>",
+            rate([connection.received].compactMap(\.self)), rate([connection.sent].compactMap(\.self)),
             "\(TimeExpression.text(connection.age))", "\(TimeExpression.text(connection.idleTime))", state(connection.throttled),
             close.html(for: person),
         ]

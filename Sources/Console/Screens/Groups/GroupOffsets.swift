@@ -9,6 +9,8 @@ internal import WireProtocol
 
 enum GroupOffsets {
     private static let partitionsMax = 2000
+    /// Boxes for topics. Others are named in a field.
+    private static let boxesMax = 100
 
     private struct Move {
         var partition: TopicPartition
@@ -76,7 +78,13 @@ enum GroupOffsets {
         func field(_ name: String, _ title: String, _ example: String) -> Html {
             "<input name=\"\(name)\" value=\"\(query[name])\" aria-label=\"\(title)\" placeholder=\"\(example)\">"
         }
-        let boxes = topics.map { choice("checkbox", "topic", $0, "\($0)", isChosen: chosen.contains($0)) }
+        // Those that are chosen come first, so that none of them is lost.
+        let shown = (topics.filter(chosen.contains) + topics.filter { !chosen.contains($0) }).prefix(boxesMax)
+        let boxes = shown.sorted().map { choice("checkbox", "topic", $0, "\($0)", isChosen: chosen.contains($0)) }
+        let more: Html =
+            topics.count > boxesMax
+            ? "<p class=\"hint\">The group reads \(Figures.count(topics.count - boxesMax)) more topics. Write the name of one below.</p>"
+            : .none
         return """
             <p>Choose topics, and where the group shall go on reading. The next page shows what would change.</p>
             <form class="stacked">
@@ -84,6 +92,7 @@ enum GroupOffsets {
             \(Field.hidden("preview", "1"))
             <fieldset><legend>Topics</legend>
             \(boxes.isEmpty ? ["<p>The group reads no topic yet.</p>"] : boxes)
+            \(more)
             \(Field(title: "Another topic", name: "other", value: query["other"]).html)
             \(Field(title: "Only these partitions", name: "partition", value: query["partition"], example: "all").html)
             </fieldset>
