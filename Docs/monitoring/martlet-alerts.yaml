@@ -159,6 +159,37 @@ groups:
           summary: "The group {{ $labels.group }} is {{ $value }} seconds behind in {{ $labels.topic }}"
           description: "`martlet group explain` says why. It may have committed nothing yet: then all records count."
           runbook: "Docs/monitoring/alerts.md#martletgroupbehind"
+      - alert: MartletQueueHeldUp
+        expr: max by (job, group, topic) (martlet_share_next_try_seconds) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The members of {{ $labels.group }} get nothing of {{ $labels.topic }}: all its unfinished records wait for their next try"
+          description: "`martlet group explain` says until when. Look why the workers fail."
+          runbook: "Docs/monitoring/alerts.md#martletqueueheldup"
+      - alert: MartletDeadLettersUnwritten
+        expr: sum by (job, group, topic) (martlet_share_unwritten_dead_letters) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} dead letters of {{ $labels.group }} cannot be written"
+          description: "`martlet group explain` says why. Their records count as unfinished, so that the queue can stop."
+          runbook: "Docs/monitoring/alerts.md#martletdeadlettersunwritten"
+      - alert: MartletTransactionHangs
+        expr: martlet_late_transactions > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} partitions of {{ $labels.instance }} have a transaction that does not end"
+          description: "Readers of committed records wait for it. `martlet transaction find-hanging` names it."
+          runbook: "Docs/monitoring/alerts.md#martlettransactionhangs"
+      - alert: MartletCertificateEnds
+        expr: martlet_certificate_remaining_days < 14
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of {{ $labels.listener }} on {{ $labels.instance }} expires in {{ $value }} days"
+          description: "Clients cannot connect afterwards. Replace the file, and send SIGHUP."
+          runbook: "Docs/monitoring/alerts.md#martletcertificateends"
       - alert: MartletLoopBusy
         expr: rate(martlet_reactor_busy_seconds_total[5m]) > 0.7
         for: 15m

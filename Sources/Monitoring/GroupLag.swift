@@ -91,6 +91,7 @@ package final class GroupLagCache: Sendable {
         }
         var times: [TopicPartition: [Offset: Timestamp]] = [:]
         var reads = 0
+        let hasTransactions = view.topic("__transaction_state") != nil
         let lags = places.compactMap { place -> GroupLag? in
             let replica = view.topic(place.partition.topic)?.replicas[place.partition.partition]
             let remote = remote[place.partition]
@@ -102,9 +103,10 @@ package final class GroupLagCache: Sendable {
                 group: place.group, partition: place.partition, committed: place.committed, records: Int(position.lag), age: .zero)
             guard lag.records > 0 else { return lag }
             guard let replica else {
-                lag.age = known.firstSight(of: next, place.partition).map { now - $0 }
                 // Nobody here knows whether the last one is a record, or the marker of a transaction.
-                if lag.records > 1 { lag.addStandstill(place, wallClock) }
+                if lag.records == 1, hasTransactions { return lag }
+                lag.age = known.firstSight(of: next, place.partition).map { now - $0 }
+                lag.addStandstill(place, wallClock)
                 return lag
             }
             var time = times[place.partition]?[next] ?? known.times[place.partition]?[next]

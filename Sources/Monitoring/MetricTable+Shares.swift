@@ -13,6 +13,14 @@ extension MetricTable {
                 share.records.sorted { $0.key < $1.key }.map { LabeledValue(share.group, share.topic, $0.key, value: $0.value) }
             }
         },
+        .gauge(
+            "martlet_share_next_try_seconds", by: "group", "topic",
+            help: "Time until members get records again, if all that the group may have unfinished wait for their next try; else 0."
+        ) { sample in sample.shares.map { LabeledValue($0.group, $0.topic, value: $0.nextTry) } },
+        .gauge(
+            "martlet_share_unwritten_dead_letters", by: "group", "topic",
+            help: "Records that wait since their dead letters could not be written."
+        ) { sample in sample.shares.map { LabeledValue($0.group, $0.topic, value: $0.unwrittenCount) } },
         .gauge("martlet_share_sessions", "Members of share groups that fetch from this node.") { sample in
             sample.loops.reduce(0) { $0 + $1.shares.sessionCount }
         },
@@ -44,8 +52,12 @@ extension NodeSample {
     var shares: [ShareSample] {
         let all = loops.flatMap(\.shares.samples).sorted { ($0.group, $0.topic) < ($1.group, $1.topic) }
         guard all.count > NodeSample.sharesMax else { return all }
-        var others = ShareSample(group: "other", topic: "other", records: [:])
-        for share in all[NodeSample.sharesMax...] { others.records.merge(share.records, uniquingKeysWith: +) }
+        var others = ShareSample(group: "other", topic: "other")
+        for share in all[NodeSample.sharesMax...] {
+            others.records.merge(share.records, uniquingKeysWith: +)
+            others.nextTry = max(others.nextTry, share.nextTry)
+            others.unwrittenCount += share.unwrittenCount
+        }
         return all[..<NodeSample.sharesMax] + [others]
     }
 

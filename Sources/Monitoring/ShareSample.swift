@@ -5,12 +5,16 @@ package struct ShareSample: Hashable, Sendable {
     package var group: String
     package var topic: String
     /// The number of records in each state, by its name.
-    package var records: [String: Int]
+    package var records: [String: Int] = [:]
+    /// The longest time for which members still get nothing from a partition, since all records that the group may have wait for their
+    /// next try.
+    package var nextTry: Duration = .zero
+    /// Records that wait since their dead letters could not be written.
+    package var unwrittenCount = 0
 
-    package init(group: String, topic: String, records: [String: Int]) {
+    package init(group: String, topic: String) {
         self.group = group
         self.topic = topic
-        self.records = records
     }
 }
 

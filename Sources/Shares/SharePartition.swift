@@ -108,6 +108,17 @@ package struct SharePartition: Sendable {
 
     package func room(at now: Instant) -> Int { space(at: now).room }
 
+    /// The time until the next delayed record, if all unfinished ones are delayed and leave no room for others; else nil.
+    package func delayWithoutRoom(at now: Instant) -> Duration? {
+        var next: Instant?
+        for run in runs.all where !run.condition.state.isFinal {
+            guard run.condition.isDelayed(at: now) else { return nil }
+            next = min(next ?? run.condition.notBefore, run.condition.notBefore)
+        }
+        guard let next, room(at: now) == 0 else { return nil }
+        return next - now
+    }
+
     // MARK: Retention
 
     /// Handles a new log start offset. Records below it that are not done are archived.

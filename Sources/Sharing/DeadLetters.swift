@@ -32,6 +32,9 @@ final class DeadLetters {
     private var count = DeadLetters.countMax
     /// Why the last attempt failed; nil after a success.
     private(set) var problem: String?
+    /// Whether the problem needs somebody to mend it.
+    var isFailing: Bool { problem != nil && !isProblemExpected }
+    private var isProblemExpected = false
 
     init(_ partition: SharePartitionLeader) { self.partition = partition }
 
@@ -174,7 +177,7 @@ final class DeadLetters {
     }
 
     private func retry(_ reason: String, isExpected: Bool = false) {
-        problem = reason
+        (problem, isProblemExpected) = (reason, isExpected)
         if !isExpected {
             partition.group.localGroups.counters.failedDeadLetters += 1
             shard.logger.warning(

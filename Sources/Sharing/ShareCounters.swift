@@ -31,17 +31,27 @@ extension LocalShareGroups {
 extension LocalShareGroup {
     /// One sample for each topic.
     fileprivate var samples: [ShareSample] {
-        var counts: [String: SharePartition.Counts] = [:]
+        var found: [String: ShareSample] = [:]
         for partition in partitions.values {
-            counts[partition.replica.id.topic, default: SharePartition.Counts()] += partition.window.counts(at: loop.now)
+            let (topic, counts) = (partition.replica.id.topic, partition.window.counts(at: loop.now))
+            var sample = found[topic] ?? ShareSample(group: id, topic: topic)
+            let records = [
+                "acquired": counts.acquired, "available": counts.available, "delayed": counts.delayed,
+                "archiving": counts.archiving,
+            ]
+            sample.records.merge(records, uniquingKeysWith: +)
+            sample.nextTry = max(sample.nextTry, partition.nextTry)
+            if partition.deadLetters.isFailing { sample.unwrittenCount += counts.archiving }
+            found[topic] = sample
         }
-        return counts.map { topic, counts in
-            ShareSample(
-                group: id, topic: topic,
-                records: [
-                    "acquired": counts.acquired, "available": counts.available, "delayed": counts.delayed,
-                    "archiving": counts.archiving,
-                ])
-        }
+        return Array(found.values)
+    }
+}
+
+extension SharePartitionLeader {
+    /// How long members will get nothing though records wait: the group has reached its limit, and all that it may have is delayed.
+    fileprivate var nextTry: Duration {
+        guard case .active = state, window.endOffset < readableEnd.rawValue else { return .zero }
+        return window.delayWithoutRoom(at: loop.now) ?? .zero
     }
 }

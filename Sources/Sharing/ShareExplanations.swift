@@ -92,7 +92,11 @@ extension SharePartitionLeader {
     fileprivate var standstill: String? {
         guard case .active = state, window.endOffset < readableEnd.rawValue, window.room(at: loop.now) == 0 else { return nil }
         let settings = window.settings
-        let delayedMax = min(settings.delayedMax, max(0, settings.unfinishedMax - settings.windowMax))
+        guard settings.windowMax <= settings.unfinishedMax else {
+            return "new records wait, since the stored state of the group has room for \(settings.unfinishedMax) unfinished records"
+                + " in the partition (max.message.bytes of __share_group_state)"
+        }
+        let delayedMax = min(settings.delayedMax, settings.unfinishedMax - settings.windowMax)
         let delayed = settings.retry.freesWindow ? " and \(delayedMax) delayed ones" : ""
         return "new records wait, since the group has reached its limit of \(settings.windowMax) unfinished records\(delayed)"
             + " in the partition (share.partition.max.record.locks)"

@@ -13,7 +13,7 @@ internal import Replicas
 internal import Replication
 internal import Serving
 internal import Shares
-internal import WireProtocol
+package import WireProtocol
 
 enum ShareFetchHandler {
     static func handle(_ request: ShareFetchRequest, _ call: Call) {
@@ -294,7 +294,7 @@ final class ShareFetchOperation {
 extension ErrorCode {
     /// The error of a partition as clients of share groups can take it. Those of Java and librdkafka go on, or look for another leader, with
     /// the codes below, and end at any other.
-    fileprivate var forFetch: ErrorCode {
+    package var forFetch: ErrorCode {
         switch self {
         case .none, .unknownServerError, .corruptMessage, .unknownTopicOrPartition, .notLeaderOrFollower, .replicaNotAvailable,
             .topicAuthorizationFailed, .kafkaStorageError, .fencedLeaderEpoch, .unknownLeaderEpoch, .offsetNotAvailable,

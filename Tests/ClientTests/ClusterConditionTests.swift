@@ -47,7 +47,7 @@ import WireProtocol
     @Test func `a broker that is down is one line, and one for all of its replicas`() {
         let problems = Self.condition(fenced: 3, silence: 11, [Self.topic(176, inSync: [1, 2])]).problems
         #expect(problems.map(\.kind) == ["fenced-broker", "silent-voter", "under-replicated"])
-        #expect(problems[0].line == "broker 3 is fenced: the controller gets no heartbeats from it; look at its log, and start it")
+        #expect(problems[0].line == "broker 3 is down: the controller gets no heartbeats from it; look at its log, and start it")
         #expect(problems[2].line == "176 partitions lack the replica on broker 3")
         #expect(problems[2].single.count == 176 && problems[2].single[5].line == "t-5 lacks the replica on broker 3")
     }

@@ -129,3 +129,36 @@ def test_a_group_at_its_limit_says_so(queue):
     assert len(until(lambda: consumer.poll(1))) == 50
     assert "limit" not in martlet(queue, "group", "explain", "workers").stderr
     consumer.close()
+
+
+def test_dead_letters_that_cannot_be_written_are_a_problem_of_the_cluster(queue):
+    martlet(queue, "topic", "create", "dlq.jobs", "--partitions", "1")
+    martlet(queue, "group", "set", "workers", "errors.deadletterqueue.topic.name=dlq.jobs")
+    produce(queue.address, "jobs", 1)
+    consumer = share_consumer(queue.address, "workers", "jobs")
+    consumer.acknowledge(*until(lambda: consumer.poll(1)), AcknowledgeType.REJECT)
+    consumer.commit_sync(10)
+    problem = "group workers has 1 record of topic jobs whose dead letter cannot be written"
+    until(lambda: problem in martlet(queue, "cluster", "health", check=False).stdout)
+    assert problem in martlet(queue, "doctor", check=False).stdout
+    martlet(queue, "topic", "set", "dlq.jobs", "errors.deadletterqueue.group.enable=true")
+    until(lambda: problem not in martlet(queue, "cluster", "health", check=False).stdout)
+    consumer.close()
+
+
+def test_a_group_that_waits_for_its_next_tries_is_a_problem_of_the_cluster(queue):
+    """Beside the records that members may have, 10,000 may be delayed."""
+    martlet(queue, "group", "set", "workers", "share.partition.max.record.locks=100", "martlet.share.retry.delays=1h")
+    produce(queue.address, "jobs", 10_500, per_batch=50)
+    assert "share-standstill" not in martlet(queue, "cluster", "health", check=False).stdout
+    consumer = share_consumer(queue.address, "workers", "jobs", max_poll_records=500)
+    released = 0
+    while released < 10_100:
+        for message in until(lambda: consumer.poll(1)):
+            consumer.acknowledge(message, AcknowledgeType.RELEASE)
+            released += 1
+    consumer.close()
+    told = until(lambda: "share-standstill" in (shown := martlet(queue, "cluster", "health", check=False).stdout) and shown)
+    assert "group workers gives its members nothing of topic jobs" in told and "martlet group explain workers" in told
+    assert "all wait for their next try" in martlet(queue, "doctor", check=False).stdout
+    assert "available for another" in martlet(queue, "group", "explain", "workers").stderr

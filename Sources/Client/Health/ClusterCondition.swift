@@ -120,7 +120,7 @@ package struct ClusterCondition: Sendable {
     private var fencedBrokers: [ClusterProblem] {
         nodes.filter(\.isFenced).map { node in
             ClusterProblem(
-                .degraded, "fenced-broker", "broker \(node.broker.id) is fenced: the controller gets no heartbeats from it",
+                .degraded, "fenced-broker", "broker \(node.broker.id) is down: the controller gets no heartbeats from it",
                 remedy: "look at its log, and start it")
         }
     }

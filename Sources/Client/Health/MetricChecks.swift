@@ -52,6 +52,18 @@ private struct MetricCheck: Sendable {
             remedy: "see `martlet group explain {group}`",
             // Some groups commit once a minute.
             applies: { $0 >= 120 }),
+        MetricCheck(
+            metric: "martlet_share_next_try_seconds", severity: .warning, kind: "share-standstill", subject: "group {group}",
+            text:
+                "gives its members nothing of topic {topic}: it has as many failed records as it may have, and all wait for their "
+                + "next try",
+            remedy: "`martlet group explain {group}` says until when; shorter martlet.share.retry.delays avoid it",
+            // A shorter one is over before anybody has read of it.
+            applies: { $0 >= 30 }),
+        MetricCheck(
+            metric: "martlet_share_unwritten_dead_letters", severity: .warning, kind: ClusterProblem.unwrittenLetters,
+            subject: "group {group}", text: "has {value} record{s} of topic {topic} whose dead letter{s} cannot be written",
+            remedy: "`martlet group explain {group}` says why"),
     ]
 
     /// Returns `text` with the values of `metric` for the words in braces, in a command as words of a shell.
@@ -70,6 +82,8 @@ extension ClusterProblem {
     package static let standstillMetric = "martlet_group_standstill_seconds"
     /// The kind of the problem that a group makes no progress.
     package static let standstill = "group-standstill"
+    /// The kind of the problem that dead letters cannot be written.
+    package static let unwrittenLetters = "unwritten-dead-letters"
 
     /// Returns nil if the metric indicates no problem.
     package init?(_ metric: NodeMetric) {

@@ -30,7 +30,7 @@ package enum GroupCommand {
                 "List only groups in these states, such as Stable or Empty."),
             OptionSpec(
                 "--type", "--types", value: "TYPE,…", choices: types, "List only groups of these types."),
-            OptionSpec("--internal", "List those with the marks of dead letters, too."),
+            OptionSpec("--internal", "List the groups that remember which dead letters came back, too."),
         ],
         examples: [
             ("martlet group list", "list all groups"), ("martlet group list --state Empty", "list groups without members"),

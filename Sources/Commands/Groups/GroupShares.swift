@@ -37,10 +37,10 @@ struct ShareReport {
 }
 
 extension ShareRecords {
-    /// A text such as `3 with members, 1 delayed after a failure`. Nil if there are no such records.
+    /// A text such as `3 unacked, 1 delayed after a failure`. Nil if there are no such records.
     fileprivate var countText: String? {
         let texts = [
-            (acquired, "with members"), (available, "to be delivered again"), (delayed, "delayed after a failure"),
+            (acquired, "unacked"), (available, "to be delivered again"), (delayed, "delayed after a failure"),
             (archiving, "on the way to the dead letters"),
         ].filter { $0.0 > 0 }.map { "\($0.0) \($0.1)" }
         return texts.isEmpty ? nil : texts.joined(separator: ", ")

@@ -42,7 +42,8 @@ enum Overview {
 
     private static func health(_ condition: ClusterCondition, _ reports: BrokerReports, _ shares: ShareBacklogs) -> Html {
         // Groups have notes of their own, with links.
-        let problems = condition.problems.filter { $0.kind != ClusterProblem.standstill && $0.kind != ClusterProblem.hidden }
+        let elsewhere = [ClusterProblem.standstill, ClusterProblem.unwrittenLetters, ClusterProblem.hidden]
+        let problems = condition.problems.filter { !elsewhere.contains($0.kind) }
         let groups = standstills(reports) + unwritten(shares) + letters(shares)
         guard !problems.isEmpty else {
             let brokers = "Every partition has its leader and its replicas."

@@ -30,7 +30,7 @@ struct GroupVerdict {
                 .note,
                 """
                 <strong>These offsets are marks.</strong> They say which <a href="dead-letters?name=\(query: topic)">dead letters of
-                \(topic)</a> were brought back. Nobody reads with this group: leave it as it is.
+                \(topic)</a> were put back. Nobody reads with this group: leave it as it is.
                 """)
         }
         if report.isPaused {

@@ -157,7 +157,7 @@ enum DeadLetterPages {
         case .missingTopic(let letter, let topic):
             "The record at \(letter.name) comes from the topic \(topic), which does not exist. Name another one."
         case .tooManyMarks(let letter):
-            "Too many dead letters behind \(letter.name) came back one by one. Bring the others back together."
+            "Too many dead letters behind \(letter.name) came back one by one. Put the others back together."
         case .missingRecord(let letter): "The dead letter at \(letter.name) only names a record that is gone."
         case nil: "\(error)"
         }
