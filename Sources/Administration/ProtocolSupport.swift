@@ -56,9 +56,16 @@ package enum ProtocolSupport {
         case .getTelemetrySubscriptions: "announced, as PushTelemetry, while there are subscriptions"
         case .pushTelemetry: "a broker keeps the last values of each client, which the console shows"
         case .initProducerId:
-            "no two-phase commits (KIP-939); a producer with an older epoch is refused, and the transaction of its successor goes on"
-        case .alterClientQuotas: "an entity that a request has twice stays as it is; Kafka makes the first change"
-        case .alterUserScramCredentials: "one request may change both mechanisms of a user, which Kafka refuses"
+            "no two-phase commits (KIP-939); a producer with an older epoch is refused, where Kafka aborts the transaction of its"
+                + " successor: a replaced producer must not harm that one"
+        case .endTxn:
+            "a commit after a timeout gets PRODUCER_FENCED, from which Kafka Streams recovers (KAFKA-20785); earlier releases of Kafka"
+                + " respond INVALID_TXN_STATE"
+        case .joinGroup: "at most 100 protocols, since the coordinator compares those of all members"
+        case .alterClientQuotas:
+            "an entity that a request has twice stays as it is, as its error says; Kafka makes the first change"
+        case .alterUserScramCredentials:
+            "one request may change both mechanisms of a user, which Kafka refuses: so both get a new password at once"
         case .addPartitionsToTxn: "new partitions wait up to 100 ms for the end of the last transaction"
         default: ""
         }

@@ -15,6 +15,8 @@ package struct ByteReader {
     @usableFromInline let end: Int
     @usableFromInline var cursor = 0
     @usableFromInline var budget: Int
+    /// How many more elements the arrays may have, all together.
+    @usableFromInline package var elementsLeft = Int.max
 
     /// The default limit for the memory of all arrays in one frame.
     @usableFromInline package static let decodedBytesMax = 64 * 1024 * 1024
@@ -32,11 +34,14 @@ package struct ByteReader {
     @inlinable package var position: Int { cursor }
     @inlinable package var remaining: Int { end - cursor }
 
-    /// Subtracts `size` from the memory that decoded arrays may still take. Throws `lengthTooLarge` if less is left.
+    /// Counts `count` elements that take `stride` bytes of memory each. Throws if the decoded arrays get too large or too long.
     @inlinable
-    package mutating func charge(_ size: Int, _ field: StaticString) throws(DecodeError) {
+    package mutating func charge(_ count: Int, stride: Int, _ field: StaticString) throws(DecodeError) {
+        guard count <= elementsLeft else { throw failure(.tooManyElements, field) }
+        let size = count * stride
         guard size <= budget else { throw failure(.lengthTooLarge(size), field) }
         budget -= size
+        elementsLeft -= count
     }
 
     @usableFromInline

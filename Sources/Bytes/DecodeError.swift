@@ -11,6 +11,8 @@ package struct DecodeError: Error, Equatable, Sendable, CustomStringConvertible 
         case negativeLength(Int)
         /// A length or count above the limit, or more than the remaining bytes allow.
         case lengthTooLarge(Int)
+        /// The arrays have more elements than the reader allows.
+        case tooManyElements
         /// A varint with more bytes than its type allows.
         case varintTooLong
         /// Text that is not UTF-8.
@@ -52,6 +54,7 @@ extension DecodeError.Reason: CustomStringConvertible {
             "\(needed) \(needed == 1 ? "byte is" : "bytes are") needed and \(remaining) \(remaining == 1 ? "is" : "are") left"
         case .negativeLength(let length): "the length \(length) is negative"
         case .lengthTooLarge(let length): "the length \(length) is above the limit, or more than the rest of the data allows"
+        case .tooManyElements: "the lists have too many elements"
         case .varintTooLong: "a variable-length number has too many bytes"
         case .invalidText: "the text is not valid UTF-8"
         case .unexpectedNull: "null is not allowed here"

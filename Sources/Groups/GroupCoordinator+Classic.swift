@@ -6,6 +6,9 @@ package import Coordination
 package import WireProtocol
 
 extension GroupCoordinator {
+    /// The most protocols of one member. The choice of one compares those of all members.
+    private static let protocolsMax = 100
+
     /// Decides a JoinGroup request. The first one creates the group.
     package mutating func joinGroup(
         _ request: JoinGroupRequest, _ client: GroupClient, _ token: ReplyToken, _ moment: Moment
@@ -22,9 +25,9 @@ extension GroupCoordinator {
         guard timeout >= settings.sessionTimeoutMin, timeout <= settings.sessionTimeoutMax else {
             return reject(.invalidSessionTimeout)
         }
-        guard request.protocols.reduce(0, { $0 + $1.metadata.count }) <= settings.recordBytesMax else {
-            return reject(.invalidRequest)
-        }
+        guard request.protocols.count <= GroupCoordinator.protocolsMax,
+            request.protocols.reduce(0, { $0 + $1.name.utf8.count + $1.metadata.count }) <= settings.recordBytesMax
+        else { return reject(.invalidRequest) }
         if consumer[groupId].map({ !$0.isEmpty }) ?? false {
             let context = context(moment)
             changing(groupId, &result) { core, result in

@@ -92,6 +92,8 @@ extension PartitionLog {
         if header.isLogAppendTime {
             return TimestampedOffset(timestamp: header.maxTimestamp, offset: max(header.baseOffset, start))
         }
+        // A small batch may expand to a hundred megabytes.
+        guard reading.mayBlock || header.compressionId == 0 else { throw .file(.wouldBlock) }
         let batch = try reading.batch(at: found.position, header)
         do throws(RecordError) {
             // The reader decompresses block by block, so a large batch costs time and no memory.

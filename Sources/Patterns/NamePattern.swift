@@ -2,7 +2,7 @@
 // whose syntax Kafka has, too.
 //
 // Rule: a match takes at most `size` steps for each byte of the name, whatever the expression is. Who matches many names counts the
-// steps, and lets others run in between.
+// steps, and lets others run in between. Compiling cannot be interrupted: an expression for which that would take long is rejected.
 
 internal import CRe2
 
@@ -19,6 +19,11 @@ package final class NamePattern: Sendable {
     /// What an expression and its matching may take. That is enough for 20,000 steps, such as a list of 500 long names.
     private static let memoryLimit = 2 << 20
 
+    /// The greatest weight of an expression, which takes up to some 50 ms to compile.
+    private static let weightMax = 2000
+
+    /// What compiling has taken, in the steps of matching.
+    package let compilationSteps: Int
     // Safety: the library guards what its matching changes with a lock of its own.
     nonisolated(unsafe) private let expression: UnsafeMutableRawPointer
     /// The most steps that one byte of a name takes.
@@ -26,6 +31,11 @@ package final class NamePattern: Sendable {
 
     package init(_ text: String) throws(NamePatternProblem) {
         guard text.utf8.count <= NamePattern.lengthLimit else { throw NamePatternProblem(reason: "expression too long") }
+        let weight = NamePattern.weight(of: text)
+        guard weight <= NamePattern.weightMax else {
+            throw NamePatternProblem(reason: "expression has too many repetitions or Unicode classes")
+        }
+        compilationSteps = 1000 * weight + 50 * text.utf8.count
         let bytes = try NamePattern.translated(text).utf8.map { CChar(bitPattern: $0) }
         // Safety: the library reads the text during the call only.
         let made = unsafe bytes.withUnsafeBufferPointer {
@@ -54,6 +64,23 @@ package final class NamePattern: Sendable {
 
     /// The most steps that matching `name` takes.
     package func steps(for name: String) -> Int { size * (name.utf8.count + 1) }
+
+    /// Counts what takes RE2 long to compile: it makes copies of what is repeated, and hundreds of ranges for each Unicode class.
+    private static func weight(of text: String) -> Int {
+        var weight = 0
+        var rest = text.unicodeScalars[...]
+        while let scalar = rest.popFirst() {
+            switch scalar {
+            case "\\": if let escaped = rest.popFirst(), escaped == "p" || escaped == "P" { weight += 50 }
+            case "?", "*", "+": weight += 1
+            case "{":
+                let counts = rest.prefix(9).prefix { $0 != "}" }.split(separator: ",").compactMap { Int(String($0)) }
+                weight += 1 + min(1000, max(0, counts.max() ?? 0)) / 5
+            default: break
+            }
+        }
+        return weight
+    }
 
     /// Returns the expression as Debian's RE2 reads it: `(?<name>` is `(?P<name>` there. Its `\C`, a single byte, is unknown to Kafka.
     private static func translated(_ text: String) throws(NamePatternProblem) -> String {

@@ -9,7 +9,7 @@ package import WireProtocol
 
 extension ApiKey {
     /// The longest request. The event loop decodes and handles a request at once, and others wait. So those that are made of names and
-    /// numbers are limited, to some 200,000 partitions, or 20,000 other things.
+    /// numbers are limited.
     fileprivate var bytesMax: Int {
         switch self {
         // They carry records, or what members and clients write for each other.
@@ -24,6 +24,9 @@ extension ApiKey {
         default: listeners.contains(.broker) ? 1 << 20 : 8 << 20
         }
     }
+
+    /// The most elements in all lists of a request together: topics, partitions, members. Controllers get the replicas of whole brokers.
+    fileprivate var elementsMax: Int { listeners.contains(.broker) ? 200_000 : .max }
 }
 
 /// An API with the versions that this broker serves.
@@ -34,6 +37,7 @@ package struct Api: Sendable {
     /// the broker announces version 0.
     let announcedMin: Int16
     fileprivate let bytesMax: Int
+    fileprivate let elementsMax: Int
     fileprivate let handle: @Sendable (inout ByteReader, Call) throws(DecodeError) -> Void
 
     /// `isForwarded`: a broker forwards the request, and the active controller checks the rights of the client. `usualForm` handles the most
@@ -46,7 +50,7 @@ package struct Api: Sendable {
         key = Request.apiKey
         versions = Request.versions.lowerBound...(latest ?? Request.versions.upperBound)
         self.announcedMin = announcedMin ?? Request.versions.lowerBound
-        bytesMax = key.bytesMax
+        (bytesMax, elementsMax) = (key.bytesMax, key.elementsMax)
         handle = { (reader, call) throws(DecodeError) in
             if let usualForm, usualForm(reader, call) { return }
             let request = try Request(checking: &reader, version: call.version)
@@ -94,16 +98,16 @@ package struct ApiTable: Sendable {
                 ? ApiVersionsHandler.rejectVersion(call) : call.fail("unsupported version \(version) of \(key)")
         }
         guard reader.remaining <= api.bytesMax else {
-            return call.fail(
-                "a \(key) request of \(reader.remaining) bytes, and such requests have at most \(api.bytesMax): "
-                    + "name fewer topics, partitions or other things at once")
+            return call.failAsTooLong("of \(reader.remaining) bytes, and such requests have at most \(api.bytesMax)")
         }
+        reader.elementsLeft = api.elementsMax
         call.shard.counters.count(key)
         call.startWork()
         defer { call.stopWork() }
         do {
             try api.handle(&reader, call)
         } catch {
+            guard error.reason != .tooManyElements else { return call.failAsTooLong("with more than \(api.elementsMax) parts") }
             call.fail("a malformed request: \(key) version \(version): \(error)")
         }
     }
@@ -156,4 +160,10 @@ package struct ApiTable: Sendable {
         Api(ConsumerGroupDescribeRequest.self, ConsumerGroupDescribeHandler.handle),
         Api(AlterPartitionRequest.self, ControllerHandler.handle),
     ]
+}
+
+extension Call {
+    fileprivate func failAsTooLong(_ size: String) {
+        fail("a \(context.apiKey) request \(size): name fewer topics, partitions or other things at once")
+    }
 }

@@ -3,7 +3,6 @@
 package import Basics
 internal import Configuration
 package import Environment
-internal import Patterns
 
 package struct TelemetryClient: Hashable, Sendable {
     /// The id of the instance, which a broker gave it.
@@ -17,18 +16,14 @@ package struct TelemetryClient: Hashable, Sendable {
         self.address = address
     }
 
-    /// Whether the whole of the attribute matches. An expression that cannot be read matches nobody.
-    func matches(_ match: ClientMatch) -> Bool {
-        let value =
-            switch match.attribute {
-            case .instance: instance.description
-            case .clientId: software.clientId
-            case .softwareName: software.name
-            case .softwareVersion: software.version
-            case .sourceAddress: address.host
-            case .sourcePort: "\(address.port)"
-            }
-        guard let pattern = try? NamePattern(match.expression) else { return false }
-        return pattern.matches(value)
+    func value(of attribute: ClientMatch.Attribute) -> String {
+        switch attribute {
+        case .instance: instance.description
+        case .clientId: software.clientId
+        case .softwareName: software.name
+        case .softwareVersion: software.version
+        case .sourceAddress: address.host
+        case .sourcePort: "\(address.port)"
+        }
     }
 }

@@ -2,11 +2,11 @@
 
 internal import Basics
 internal import Bytes
-package import ClusterImage
+internal import ClusterImage
 internal import Configuration
 internal import Patterns
 
-package struct TelemetrySubscriptions: Hashable, Sendable {
+package struct TelemetrySubscriptions: Sendable {
     private struct Subscription: Hashable, Sendable {
         var metrics: [String]
         var interval: Int32
@@ -17,17 +17,25 @@ package struct TelemetrySubscriptions: Hashable, Sendable {
     private static let all = "*"
 
     private var subscriptions: [Subscription] = []
+    /// The expressions of all subscriptions that can be read, by their texts.
+    private var patterns: [String: NamePattern] = [:]
 
     package init() {}
 
-    package init(_ image: ClusterImage) {
+    /// Takes the subscriptions of `image`, and returns whether they are others than before.
+    mutating func update(_ image: ClusterImage) -> Bool {
         let own = image.configurations.filter { $0.key.kind == .clientMetrics }.sorted { $0.key < $1.key }
-        subscriptions = own.map { _, settings in
+        let newest = own.map { _, settings in
             Subscription(
                 metrics: splitList(settings["metrics"] ?? ""),
                 interval: settings["interval.ms"].flatMap { Int32($0) } ?? TelemetrySubscriptions.defaultInterval,
                 matches: splitList(settings["match"] ?? "").compactMap { ClientMatch($0) })
         }
+        guard newest != subscriptions else { return false }
+        let texts = Set(newest.flatMap(\.matches).map(\.expression))
+        patterns = texts.reduce(into: [:]) { [patterns] found, text in found[text] = patterns[text] ?? (try? NamePattern(text)) }
+        subscriptions = newest
+        return true
     }
 
     package var isEmpty: Bool { subscriptions.isEmpty }
@@ -48,7 +56,10 @@ package struct TelemetrySubscriptions: Hashable, Sendable {
 
     /// What `client` shall do.
     func subscription(for client: TelemetryClient) -> ClientSubscription {
-        let own = subscriptions.filter { $0.matches.allSatisfy(client.matches) }
+        // An expression that cannot be read matches nobody.
+        let own = subscriptions.filter { subscription in
+            subscription.matches.allSatisfy { patterns[$0.expression]?.matches(client.value(of: $0.attribute)) ?? false }
+        }
         let wanted = Set(own.flatMap(\.metrics))
         let interval = own.map(\.interval).reduce(TelemetrySubscriptions.defaultInterval, min)
         return ClientSubscription(

@@ -157,10 +157,7 @@ package struct TelemetryTable: Sendable {
         // Each event loop gets new metadata at its own time.
         guard image.endOffset > knownOffset else { return }
         knownOffset = image.endOffset
-        let newest = TelemetrySubscriptions(image)
-        guard newest != subscriptions else { return }
-        subscriptions = newest
-        revision += 1
+        if subscriptions.update(image) { revision += 1 }
     }
 
     /// What is known of the client. A change of the subscriptions lets it begin anew.

@@ -72,7 +72,7 @@ struct TagReader {
     /// Keeps the bytes of an unknown field.
     @inline(never)
     func keep(_ reader: inout ByteReader, in tags: inout UnknownTags) throws(DecodeError) {
-        try reader.charge(MemoryLayout<UnknownTags.Entry>.stride, "tags")
+        try reader.charge(1, stride: MemoryLayout<UnknownTags.Entry>.stride, "tags")
         tags.append(tag, try reader.readSlice(size, "tag"))
     }
 }

@@ -175,4 +175,23 @@ import WireProtocol
             }
         }
     }
+
+    @Test func `the list of transactions has those that pass all filters`() throws {
+        try withBroker(["transaction.state.log.num.partitions": "1"]) { broker in
+            let peer = try Peer(port: broker.port)
+            let producers = try ["shop-2", "shop-1", "mail"].map { try peer.beginProducer($0).producerId }
+            func ids(_ fill: (inout ListTransactionsRequest) -> Void) throws -> [String] {
+                var request = ListTransactionsRequest()
+                fill(&request)
+                return try peer.call(request, version: 2).transactionStates.map(\.transactionalId)
+            }
+            #expect(try ids { _ in } == ["mail", "shop-1", "shop-2"])
+            #expect(try ids { $0.transactionalIdPattern = "shop-.*" } == ["shop-1", "shop-2"])
+            #expect(
+                try ids { ($0.transactionalIdPattern, $0.producerIdFilters) = ("shop-.*", Array(producers[1...])) } == ["shop-1"])
+            #expect(try ids { $0.stateFilters = ["Ongoing"] }.isEmpty)
+            let wrong = try peer.call(ListTransactionsRequest { $0.transactionalIdPattern = "(" }, version: 2)
+            #expect(wrong.errorCode == .invalidRegularExpression)
+        }
+    }
 }

@@ -1,6 +1,8 @@
 """No client keeps an event loop for long, whatever it sends: the worst of each kind, with the instructions of the loop. A core does
 some 3 billion a second."""
+import contextlib
 import gzip
+import random
 import socket
 import struct
 import subprocess
@@ -11,34 +13,41 @@ import pytest
 from conftest import BINARY, Broker, until
 from counted_broker import CountedThreads
 from data_files import crc32c
-from test_cost import Peer, data, text
-from wide_requests import WideRequest, schemas
+from share_groups import share_consumer
+from test_cost import Peer, array, data, text
+from wide_requests import WideRequest, schemas, variable
 
-PARTS = 2000
+# Elements of the short and the long form of each request.
+FEW, MANY = 500, 2000
 # For the longest request that is taken.
 REQUEST_BOUND = 8_000_000_000
 # For an expression and 100 topics with long names, in many turns of the loop.
 EXPRESSION_BOUND = 1_500_000_000
 # For a small batch of much content, most of which the pool reads.
 BATCH_BOUND = 100_000_000
+# For the first record of a share group with 1000 partitions.
+SHARE_BOUND = 1_000_000_000
 # The longest requests that are taken: of these, which name partitions, and of all others.
 LONG = {
     "Fetch", "Metadata", "ListOffsets", "OffsetFetch", "OffsetCommit", "TxnOffsetCommit", "OffsetForLeaderEpoch", "DeleteRecords",
-    "DescribeConfigs", "DescribeLogDirs", "WriteTxnMarkers",
+    "DescribeConfigs", "DescribeLogDirs", "WriteTxnMarkers", "ShareFetch", "ShareAcknowledge", "InitializeShareGroupState",
+    "ReadShareGroupState", "WriteShareGroupState", "DeleteShareGroupState", "ReadShareGroupStateSummary",
 }
 LONG_MAX, OTHER_MAX = 8 << 20, 1 << 20
+# They carry records or what members write, and have any length.
+UNLIMITED = {"Produce", "JoinGroup", "SyncGroup"}
+PARTS_MAX = 200_000
 
 
-@pytest.fixture(scope="module")
-def counted(tmp_path_factory):
-    folder = tmp_path_factory.mktemp("worst") / "data"
-    # Valgrind is slow.
+@contextlib.contextmanager
+def counted_broker(folder, *commands, settings=()):
+    """With what the commands make: valgrind is slow."""
     quick = Broker(folder).start()
-    names = ["small", *(f"t{number:04}-{'a' * 150}" for number in range(100))]
-    subprocess.run([BINARY, "topic", "create", *names, "-p", "1", "-b", quick.address], check=True, capture_output=True)
+    for command in commands:
+        subprocess.run([BINARY, *command, "-b", quick.address], check=True, capture_output=True, input=b"1\n")
     quick.stop()
     quick.log.unlink()
-    broker = CountedThreads(folder, "auto.create.topics.enable=false")
+    broker = CountedThreads(folder, "auto.create.topics.enable=false", *settings)
     try:
         broker.launch()
         peer = Peer(broker.port)
@@ -48,6 +57,18 @@ def counted(tmp_path_factory):
         broker.kill()
 
 
+@pytest.fixture(scope="module")
+def counted(tmp_path_factory):
+    names = ["small", *(f"t{number:04}-{'a' * 150}" for number in range(100))]
+    commands = [["topic", "create", *names, "-p", "1"], ["topic", "create", "n0", "-p", "100"]]
+    with counted_broker(tmp_path_factory.mktemp("worst") / "data", *commands) as broker:
+        yield broker
+
+
+def compact(value):
+    return variable(len(value.encode()) + 1) + value.encode()
+
+
 def versions_of(broker):
     answer = Peer(broker.port).ask(18, 0, b"")
     count, = struct.unpack_from(">i", answer, 2)
@@ -55,15 +76,11 @@ def versions_of(broker):
 
 
 def wide_requests(broker):
-    """Each array of each request, with many elements."""
-    served = versions_of(broker)
-    for key, schema in schemas().items():
-        # What they carry is tested below, and logins come before.
-        if key not in served or schema["name"] in ("ProduceRequest", "SaslHandshakeRequest", "SaslAuthenticateRequest"):
-            continue
-        version = min(served[key], int(schema["validVersions"].split("-")[-1].rstrip("+")))
-        for path in WideRequest(schema, version).arrays():
-            yield WideRequest(schema, version, path, PARTS)
+    """Each array of each request that the broker serves, with few elements and with many."""
+    known = schemas()
+    for key, version in versions_of(broker).items():
+        for path in WideRequest(known[key], version).arrays():
+            yield [WideRequest(known[key], version, path, count) for count in (FEW, MANY)]
 
 
 def send_alone(broker, message):
@@ -74,14 +91,22 @@ def send_alone(broker, message):
 
 
 def test_the_longest_request_of_each_kind_is_handled_soon(counted):
-    """Measured on a shorter one, whose cost grows with its length."""
-    costs = {}
-    for request in wide_requests(counted):
+    """Measured on shorter ones, whose costs must grow no faster than their lengths."""
+    def cost(request):
         message = request.encode()
-        cost = counted.of_loop(lambda message=message: send_alone(counted, message)) / len(message)
-        costs[request.name + request.path] = cost * (LONG_MAX if request.name in LONG else OTHER_MAX)
-    dear = {name: f"{cost / 1e9:.1f} billion" for name, cost in costs.items() if cost > REQUEST_BOUND}
-    assert not dear
+        longest = LONG_MAX if request.name in LONG else float("inf") if request.name in UNLIMITED else OTHER_MAX
+        return counted.of_loop(lambda: send_alone(counted, message)), min(longest / len(message), PARTS_MAX / request.parts)
+
+    dear, steep = {}, {}
+    for short, long in wide_requests(counted):
+        many, factor = cost(long)
+        if many * factor > REQUEST_BOUND:
+            dear[long.name + long.path] = f"{many * factor / 1e9:.1f} billion"
+        # Where so many parts cost little, no square of their number is in it.
+        if many > MANY * MANY and many > 2 * MANY / FEW * (few := cost(short)[0]):
+            steep[long.name + long.path] = (few, many)
+    assert not dear and not steep
+    assert "malformed" not in counted.log.read_text()
 
 
 def test_a_request_with_too_many_parts_ends_its_connection_and_says_so(broker):
@@ -90,70 +115,156 @@ def test_a_request_with_too_many_parts_ends_its_connection_and_says_so(broker):
         with socket.create_connection(("127.0.0.1", broker.port), timeout=120) as connection:
             connection.sendall(data(struct.pack(">hhih", key, 1, 7, -1) + bytes(longest + 1)))
             assert connection.recv(1) == b""
-    until(lambda: broker.log.read_text().count("name fewer topics, partitions or other things at once") == 2)
+    # A produce has any length.
+    with socket.create_connection(("127.0.0.1", broker.port), timeout=120) as connection:
+        connection.sendall(data(WideRequest(schemas()[0], 9, ".TopicData.PartitionData", PARTS_MAX).encode()))
+        assert connection.recv(1) == b""
+    until(lambda: broker.log.read_text().count("name fewer topics, partitions or other things at once") == 3)
+
+
+class Subscriber(Peer):
+    """The only member of a consumer group."""
+
+    def __init__(self, port, group):
+        super().__init__(port)
+        self.group = group
+        until(lambda: self.ask(10, 1, text(group) + b"\0")[4:6] == bytes(2) or None, 60)
+
+    def heartbeat(self, epoch, subscription=bytes(5)):
+        head = compact(self.group) + compact("member") + struct.pack(">i", epoch) + b"\0\0"
+        self.send_flexible(68, 1, head + struct.pack(">i", -1 if epoch else 60_000) + subscription)
+        return self.answer()
+
+    def subscribe(self, expression):
+        """The code of the coordinator's response, when that has read its log."""
+        def code():
+            found, = struct.unpack_from(">h", self.heartbeat(0, b"\1" + compact(expression) + b"\0\1\0"), 5)
+            return None if found in (14, 15, 16) else [found]
+        return until(code, 60)[0]
 
 
 def test_an_expression_for_topics_is_matched_in_small_steps(counted):
-    peer = Peer(counted.port)
-    until(lambda: peer.ask(10, 1, text("patterns") + b"\0")[4:6] == bytes(2) or None, 60)
-    flexible = lambda value: bytes([len(value) + 1]) + value.encode()  # noqa: E731
-    expression = (".?" * 1300).encode()
-    size = len(expression) + 1
-    member = flexible("patterns") + flexible("member")
-
-    def heartbeat(epoch, subscription):
-        body = member + struct.pack(">i", epoch) + b"\0\0" + struct.pack(">i", 60_000 if subscription else -1) + subscription
-        peer.send_flexible(68, 1, body)
-        return peer.answer()
+    member = Subscriber(counted.port, "patterns")
 
     def subscribe():
-        new = b"\1" + bytes([size & 127 | 128, size >> 7]) + expression + b"\0" + b"\1" + b"\0"
-        until(lambda: heartbeat(0, new)[5:7] == bytes(2) or None, 60)
+        assert member.subscribe(".?" * 1300) == 0
         # The partitions come when all names are matched.
-        until(lambda: len(heartbeat(1, bytes(5))) > 500 or None, 60)
+        until(lambda: len(member.heartbeat(1)) > 500 or None, 60)
 
     assert counted.of_loop(subscribe) < EXPRESSION_BOUND
 
 
-def compressed_batch(size):
-    """A batch with one record of `size` zeros, as gzip makes it small."""
-    def varint(number):
-        number <<= 1
-        parts = b""
-        while number > 127:
-            parts += bytes([number & 127 | 128])
-            number >>= 7
-        return parts + bytes([number])
-    record = b"\0\0\0\1" + varint(size) + bytes(size) + b"\0"
+def test_no_expression_takes_long_to_compile(counted):
+    """Of each part the most that are taken, and the most that a request can have."""
+    member = Subscriber(counted.port, "compiled")
+    assert member.subscribe("first") == 0
+    for part, most in [("\\PL", 39), ("a?", 1999), ("x{0,1000}", 9), ("[B-\U0001e900]", 4000)]:
+        for count in (most, 32_000 // len(part.encode())):
+            assert counted.of_loop(lambda: member.subscribe("(?i)" + part * count)) < EXPRESSION_BOUND, (part, count)  # noqa: B023
+
+
+def compressed_batch(size, codec=1, compress=gzip.compress):
+    """A batch with one record of `size` zeros, as a codec makes it small."""
+    record = b"\0\0\0\1" + variable(size << 1) + bytes(size) + b"\0"
     now = int(time.time() * 1000)
-    tail = struct.pack(">hiqqqhii", 1, 0, now, now, -1, -1, -1, 1) + gzip.compress(varint(len(record)) + record, 9)
+    tail = struct.pack(">hiqqqhii", codec, 0, now, now, -1, -1, -1, 1) + compress(variable(len(record) << 1) + record)
     return struct.pack(">qiib", 0, len(tail) + 9, -1, 2) + struct.pack(">I", crc32c(tail)) + tail
+
+
+def produce(peer, topic, batch, count=1):
+    """Sends a batch to each of the first partitions, and expects that all take it."""
+    partitions = [struct.pack(">i", index) + data(batch) for index in range(count)]
+    answer = peer.ask(0, 7, struct.pack(">hhi", -1, -1, 120_000) + array(text(topic) + array(*partitions)))
+    assert [code for _, code, *_ in struct.iter_unpack(">ihqqq", answer[10 + len(topic):-4])] == [0] * count
 
 
 def test_a_small_batch_with_much_content_is_read_beside_the_loop(counted):
     batch = compressed_batch(120 << 20)
     assert len(batch) < 128 << 10
     peer = Peer(counted.port)
-    produce = struct.pack(">hhi", -1, -1, 30_000) + struct.pack(">i", 1) + text("small") + struct.pack(">ii", 1, 0) + data(batch)
-    assert counted.of_loop(lambda: peer.ask(0, 3, produce)) < BATCH_BOUND
+    assert counted.of_loop(lambda: produce(peer, "small", batch)) < BATCH_BOUND
+
+    def search():
+        answer = peer.ask(2, 1, struct.pack(">i", -1) + array(text("small") + array(struct.pack(">iq", 0, 1))))
+        assert answer[-18:-16] == bytes(2) and answer[-8:] == bytes(8)
+
+    assert counted.of_loop(search) < BATCH_BOUND
 
 
-def test_members_that_join_at_once_take_memory_for_each_and_not_for_each_pair(make_broker):
-    broker = make_broker()
+def test_many_batches_in_one_request_are_read_beside_the_loop(counted):
+    """Each is too small for the pool."""
+    noise = random.Random(1).randbytes(15_000)
+    batch = compressed_batch(900_000, compress=lambda content: gzip.compress(content[:100] + noise + content[100 + len(noise):]))
+    peer = Peer(counted.port)
+    one = counted.of_loop(lambda: produce(peer, "n0", batch))
+    assert counted.of_loop(lambda: produce(peer, "n0", batch, 100)) < 30 * one
+
+
+def test_no_context_of_a_codec_keeps_a_large_window(broker):
+    def compress(content):
+        return subprocess.run(["zstd", "--long=27"], input=content, capture_output=True, check=True).stdout
+
+    subprocess.run([BINARY, "topic", "create", "zeros", "-p", "1", "-b", broker.address], check=True, capture_output=True)
+    produce(Peer(broker.port), "zeros", compressed_batch(100 << 20, 4, compress))
+    assert broker.resident_kib("VmHWM") > 100 << 10, "the window was not used"
+    until(lambda: broker.resident_kib() < 60 << 10, 60, "the memory is not given back")
+
+
+def test_a_new_rule_and_a_producer_id_cost_no_more_with_many_rules(tmp_path):
+    settings = [
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found=true"]
+
+    def rules(peer, *names, user="other"):
+        each = [b"\2" + text(name) + b"\4" + text(f"User:{user}") + text("*") + b"\4\3" for name in names]
+        assert peer.ask(30, 1, array(*each))[8:10] == bytes(2)
+
+    def producer_id(peer):
+        return peer.ask(22, 1, struct.pack(">hi", -1, 1000))[4:6] == bytes(2)
+
+    def costs(round_):
+        return [
+            min(broker.of_loop(lambda: rules(peer, f"new{round_}.{number}")) for number in range(3)),  # noqa: B023
+            min(broker.of_loop(lambda: producer_id(peer)) for _ in range(3))]
+
+    with counted_broker(tmp_path / "data", settings=settings) as broker:
+        peer = Peer(broker.port)
+        rules(peer, "shop.", user="ANONYMOUS")
+        until(lambda: producer_id(peer))
+        few = costs(1)
+        for start in range(0, 10_000, 1000):
+            rules(peer, *(f"team{number}." for number in range(start, start + 1000)))
+        # A look at each rule would take a hundred instructions at least.
+        assert all(many < before + 1_000_000 for before, many in zip(few, costs(2))), few
+
+
+def test_a_share_group_looks_at_each_of_its_partitions_once(tmp_path):
+    """When the state of one has come, it does not look at all others again."""
+    commands = [["topic", "create", "wide", "-p", "1000"], ["group", "set", "workers", "share.auto.offset.reset=earliest"],
+                ["produce", "wide", "-p", "999"]]
+    with counted_broker(tmp_path / "data", *commands) as broker:
+        consumer = share_consumer(broker.address, "workers", "wide")
+        cost = broker.of_loop(lambda: until(lambda: consumer.poll(1)))
+        consumer.close()
+        assert cost < SHARE_BOUND, cost
+
+
+@pytest.mark.parametrize("kind", ["consumer", "share"])
+def test_members_that_join_at_once_take_memory_for_each_and_not_for_each_pair(make_broker, kind):
+    broker = make_broker("group.share.max.size=1000")
     subprocess.run([BINARY, "topic", "create", "jobs", "-p", "100", "-b", broker.address], check=True, capture_output=True)
-    peers = [Peer(broker.port) for _ in range(1500)]
+    peers = [Peer(broker.port) for _ in range(1500 if kind == "consumer" else 1000)]
     until(lambda: peers[0].ask(10, 1, text("many") + b"\0")[4:6] == bytes(2) or None, 60)
     before = broker.resident_kib("VmHWM")
-
-    def short(value):
-        return bytes([len(value) + 1]) + value.encode()
 
     def join(members):
         """Sends the heartbeats of all, then reads their responses. Those that did not join."""
         for number, peer in members:
             # It subscribes to one topic, and has no partitions.
-            body = short("many") + short(f"member-{number}") + struct.pack(">i", 0) + b"\0\0" + struct.pack(">i", 300_000)
-            peer.send_flexible(68, 0, body + b"\2" + short("jobs") + b"\0\1\0")
+            head, topics = compact("many") + compact(f"member-{number}") + struct.pack(">i", 0), b"\2" + compact("jobs")
+            if kind == "consumer":
+                peer.send_flexible(68, 0, head + b"\0\0" + struct.pack(">i", 300_000) + topics + b"\0\1\0")
+            else:
+                peer.send_flexible(76, 1, head + b"\0" + topics + b"\0")
         return [member for member in members if member[1].answer()[5:7] != bytes(2)]
 
     left = list(enumerate(peers))

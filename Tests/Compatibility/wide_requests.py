@@ -1,28 +1,67 @@
-"""Requests with many parts, made from the messages that kafka-python brings: each array of a request gets many elements in turn."""
-import importlib.resources
-import json
+"""Requests with many parts, made from the schemas in Protocol: each array of a request gets many elements in turn."""
+import dataclasses
 import re
 import struct
 
-NUMBERS = {"bool": ">?", "int8": ">b", "int16": ">h", "uint16": ">H", "int32": ">i", "uint32": ">I", "int64": ">q", "float64": ">d"}
+from conftest import ROOT
 
-
-def schemas():
-    """All requests that kafka-python knows, by key."""
-    folder = importlib.resources.files("kafka.protocol.schemas.resources")
-    found = {}
-    for file in folder.iterdir():
-        if file.name.endswith("Request.json"):
-            schema = json.loads(re.sub(r"^\s*//.*$", "", file.read_text(), flags=re.MULTILINE))
-            found[schema["apiKey"]] = schema
-    return dict(sorted(found.items()))
+NUMBERS = {
+    "bool": ">?", "int8": ">b", "int16": ">h", "error": ">h", "uint16": ">H", "int32": ">i", "uint32": ">I", "int64": ">q",
+    "double": ">d"}
+VERSIONS = re.compile(r"(\d+)(\+|-\d+)?")
 
 
 def has(versions, version):
-    low, _, high = versions.partition("-")
-    if versions == "none":
-        return False
-    return int(low.rstrip("+")) <= version and (versions.endswith("+") or version <= int(high or low))
+    low, rest = VERSIONS.fullmatch(versions).groups()
+    return int(low) <= version and (rest == "+" or version <= int(rest[1:] if rest else low))
+
+
+@dataclasses.dataclass
+class Field:
+    name: str
+    kind: str
+    is_array: bool
+    nullable: str | None
+    versions: str
+    is_tagged: bool
+
+    @staticmethod
+    def parse(words):
+        kind, mark, nullable = words[1].partition("?")
+        versions = words[2] if len(words) > 2 and VERSIONS.fullmatch(words[2]) else "0+"
+        return Field(words[0], kind.strip("[]"), kind.startswith("["), (nullable or "0+") if mark else None, versions, "tag" in words)
+
+
+@dataclasses.dataclass
+class Schema:
+    """A request. `structs` has the fields of each struct, and its own under its name."""
+    name: str
+    key: int
+    flexible: str | None
+    structs: dict
+
+
+def schemas():
+    """All requests, by key."""
+    found = {}
+    for file in (ROOT / "Protocol").glob("*/*.schema"):
+        structs, open_structs = {}, []
+        for line in file.read_text().splitlines():
+            words = re.sub("(--|//).*", "", line).split()
+            if words == ["}"]:
+                open_structs.pop()
+            elif words and not open_structs:
+                structs, open_structs = {words[1]: []}, [words[1]]
+                if words[0] == "request":
+                    head = dict(zip(words[2::2], words[3::2]))
+                    found[int(head["key"])] = Schema(words[1], int(head["key"]), head.get("flexible"), structs)
+            elif words:
+                if words[0] != "struct":
+                    structs[open_structs[-1]].append(Field.parse(words))
+                if words[-1] == "{":
+                    open_structs.append(Field.parse(words).kind)
+                    structs[open_structs[-1]] = []
+    return dict(sorted(found.items()))
 
 
 def variable(number):
@@ -30,51 +69,53 @@ def variable(number):
 
 
 class WideRequest:
-    """Encodes a request whose array at `path` has `count` elements with names of their own, and all others one."""
+    """Encodes a request whose array at `path` has `count` elements, and all others one. The elements are named n1, n2 and so on,
+    and all else n0."""
 
     def __init__(self, schema, version, path="", count=1):
         self.schema, self.version, self.path, self.count = schema, version, path, count
-        self.name = schema["name"].removesuffix("Request")
-        self.is_flexible = has(schema["flexibleVersions"], version)
-        self.common = {struct_["name"]: struct_["fields"] for struct_ in schema.get("commonStructs", [])}
+        self.name = schema.name.removesuffix("Request")
+        self.is_flexible = schema.flexible is not None and has(schema.flexible, version)
+        # The elements of all its arrays, after `encode`.
+        self.parts = 0
 
-    def fields_of(self, field):
-        return field.get("fields") or self.common.get(field["type"].removeprefix("[]"), [])
+    def fields(self, kind):
+        return [field for field in self.schema.structs.get(kind, []) if has(field.versions, self.version) and not field.is_tagged]
 
-    def is_there(self, field):
-        return has(field["versions"], self.version) and "taggedVersions" not in field
-
-    def arrays(self, fields=None, path=""):
+    def arrays(self, kind=None, path=""):
         """The paths of all arrays."""
-        for field in fields or self.schema["fields"]:
-            if self.is_there(field):
-                here = f"{path}.{field['name']}"
-                if field["type"].startswith("[]"):
-                    yield here
-                if inner := self.fields_of(field):
-                    yield from self.arrays(inner, here)
+        for field in self.fields(kind or self.schema.name):
+            if field.is_array:
+                yield f"{path}.{field.name}"
+            yield from self.arrays(field.kind, f"{path}.{field.name}")
 
     def encode(self):
-        head = struct.pack(">hhih", self.schema["apiKey"], self.version, 7, -1) + (b"\0" if self.is_flexible else b"")
-        return head + self.structure(self.schema["fields"], 0, "")
+        self.parts = 0
+        head = struct.pack(">hhih", self.schema.key, self.version, 7, -1) + (b"\0" if self.is_flexible else b"")
+        return head + self.structure(self.schema.name, 0, "")
 
-    def structure(self, fields, number, path):
-        parts = [self.value(field, field["type"], number, f"{path}.{field['name']}") for field in fields if self.is_there(field)]
+    def structure(self, kind, number, path):
+        parts = [self.field(field, number, f"{path}.{field.name}") for field in self.fields(kind)]
         return b"".join(parts) + (b"\0" if self.is_flexible else b"")
 
-    def value(self, field, kind, number, path):
-        if kind.startswith("[]"):
-            count = self.count if path == self.path else 1
-            head = variable(count + 1) if self.is_flexible else struct.pack(">i", count)
-            return head + b"".join(self.value(field, kind[2:], number if count == 1 else each, path) for each in range(count))
-        if kind in ("string", "bytes", "records"):
-            content = f"n{number}".encode() if kind == "string" else b""
-            size = ">h" if kind == "string" else ">i"
+    def field(self, field, number, path):
+        if not field.is_array:
+            is_optional = field.kind in self.schema.structs and field.nullable and has(field.nullable, self.version)
+            return (b"\1" if is_optional else b"") + self.value(field, number, path)
+        numbers = range(1, self.count + 1) if path == self.path else [number]
+        self.parts += len(numbers)
+        head = variable(len(numbers) + 1) if self.is_flexible else struct.pack(">i", len(numbers))
+        return head + b"".join(self.value(field, each, path) for each in numbers)
+
+    def value(self, field, number, path):
+        if field.kind in ("string", "bytes", "records"):
+            content = f"n{number}".encode() if field.kind == "string" else b""
+            size = ">h" if field.kind == "string" else ">i"
             return (variable(len(content) + 1) if self.is_flexible else struct.pack(size, len(content))) + content
-        if kind == "uuid":
+        if field.kind == "uuid":
             return struct.pack(">qq", 1, number)
-        if kind not in NUMBERS:
-            return self.structure(self.fields_of(field), number, path)
-        of_name = {"TimeoutMs": 30_000, "ResourceType": 2, "AllowAutoTopicCreation": 0}
-        usual = number if "artition" in field["name"] and kind == "int32" else 1
-        return struct.pack(NUMBERS[kind], of_name.get(field["name"], usual if kind != "bool" else 0))
+        if field.kind not in NUMBERS:
+            return self.structure(field.kind, number, path)
+        of_name = {"TimeoutMs": 30_000, "ResourceType": 2, "MemberEpoch": 0, "ShareSessionEpoch": 0}
+        usual = number if re.search("[Pp]artition|Index", field.name) and field.kind == "int32" else 1
+        return struct.pack(NUMBERS[field.kind], of_name.get(field.name, usual if field.kind != "bool" else 0))

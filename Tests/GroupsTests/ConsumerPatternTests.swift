@@ -154,4 +154,18 @@ import WireProtocol
         #expect(harness.records.last?.brief == "epoch 3")
         #expect(patterns(harness)["t[0-9]{0,9}3"]?.count == 900)
     }
+
+    @Test func `expressions that take long to compile take a tick each, also without topics`() {
+        let harness = ConsumerHarness(topics: [])
+        for member in 0..<5 { _ = harness.join("m\(member)", [], pattern: String(repeating: "a?", count: 1990) + "\(member)") }
+        harness.wait(.seconds(11))
+        _ = harness.beat("m0", 1)
+        harness.records = []
+        var ticks = 0
+        while harness.records.isEmpty, harness.group.nextDeadline.map({ $0 <= harness.now }) == true {
+            harness.tick()
+            ticks += 1
+        }
+        #expect(ticks >= 4 && harness.records.count { $0.brief.hasPrefix("pattern") } == 5)
+    }
 }

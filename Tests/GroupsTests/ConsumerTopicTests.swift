@@ -63,6 +63,20 @@ import WireProtocol
         #expect(optional.steps(for: "abc") > 2600 && optional.steps(for: "abcdefg") == 2 * optional.steps(for: "abc"))
     }
 
+    @Test(arguments: [("\\PL", 40), ("a?", 2000), ("x{0,1000}", 9)])
+    func `an expression that would take long to compile is refused`(part: String, countMax: Int) {
+        func reason(_ count: Int) -> String? {
+            do throws(NamePatternProblem) {
+                _ = try NamePattern(String(repeating: part, count: count))
+                return nil
+            } catch {
+                return error.reason
+            }
+        }
+        let heavy = "expression has too many repetitions or Unicode classes"
+        #expect(reason(1) == nil && reason(countMax) != heavy && reason(countMax + 1) == heavy)
+    }
+
     @Test func `an expression that is too large is refused`() {
         #expect(throws: NamePatternProblem.self) {
             _ = try NamePattern(String(repeating: "a", count: NamePattern.lengthLimit + 1))

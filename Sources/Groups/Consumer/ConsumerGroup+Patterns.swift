@@ -84,7 +84,7 @@ extension ConsumerGroup {
     mutating func matchPatterns(_ context: GroupContext, _ result: inout GroupResult) {
         guard var now = matching else { return }
         var steps = ConsumerGroup.stepsPerTick
-        while steps > 0, now.openNext(context.settings) { now.matchNames(context.image.accessRules, &steps) }
+        while steps > 0, now.openNext(context.settings, &steps) { now.matchNames(context.image.accessRules, &steps) }
         guard now.open == nil, now.waiting.isEmpty else {
             matching = now
             return
@@ -111,10 +111,11 @@ extension ConsumerGroup {
 
 extension PatternMatching {
     /// Opens the next expression if none is open. Returns false after the last one.
-    fileprivate mutating func openNext(_ settings: GroupSettings) -> Bool {
+    fileprivate mutating func openNext(_ settings: GroupSettings, _ steps: inout Int) -> Bool {
         while open == nil, let text = waiting.popLast() {
             // The expression was valid when the member joined. Another release may not support it; then its result stays.
             guard let pattern = try? NamePattern(text) else { continue }
+            steps -= pattern.compilationSteps
             open = OpenPattern(text: text, pattern: pattern, room: settings.recordBytesMax - text.utf8.count)
         }
         return open != nil

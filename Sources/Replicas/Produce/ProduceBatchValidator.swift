@@ -45,27 +45,32 @@ package struct ProduceBatchValidator {
     /// Batches of this size or more, which somebody has to compress or decompress, delay the other connections of a loop too long.
     private static let longMin = 128 << 10
 
-    /// Bytes that an event loop decompresses of a batch of `count` bytes. All batches that come at once take a loop some 40 ms at most.
+    /// Bytes that an event loop decompresses or compresses for all batches of one request, in some 20 ms.
+    package static let briefBytesMax = 4 << 20
+
+    /// Bytes that an event loop decompresses of a batch of `count` bytes.
     private static func briefExpansion(_ count: Int) -> Int { min(1 << 20, max(16 << 10, 64 * count)) }
 
     /// Returns the batch as the log stores it. An event loop calls this, and gets nil for a batch that would take too long: the pool must
-    /// call `validate` for it.
-    package func validateBriefly(_ records: RecordsField) throws(InvalidBatchError) -> RecordBatch? {
-        guard !takesLong(records) else { return nil }
-        return try validate(records, isBrief: true)
+    /// call `validate` for it. `budget` is what the request has left of `briefBytesMax`.
+    package func validateBriefly(_ records: RecordsField, budget: inout Int) throws(InvalidBatchError) -> RecordBatch? {
+        let batch = try single(records)
+        guard batch.header.compressionId != 0 || target(batch.header) != nil else { return try validate(batch, limit: nil)?.batch }
+        guard batch.bytes.count < ProduceBatchValidator.longMin, budget > 0 else { return nil }
+        let limit = ProduceBatchValidator.briefExpansion(batch.bytes.count)
+        // A batch that fails may have taken all.
+        budget -= limit
+        guard let found = try validate(batch, limit: limit) else { return nil }
+        budget += limit - found.expandedCount
+        return found.batch
     }
 
     /// Returns the batch as the log stores it.
     package func validate(_ records: RecordsField) throws(InvalidBatchError) -> RecordBatch {
-        guard let batch = try validate(records, isBrief: false) else { preconditionFailure("only a brief validation ends early") }
-        return batch
-    }
-
-    private func takesLong(_ records: RecordsField) -> Bool {
-        guard let bytes = records.slice, bytes.count >= ProduceBatchValidator.longMin, let header = BatchHeader(bytes) else {
-            return false
+        guard let found = try validate(try single(records), limit: nil) else {
+            preconditionFailure("only a brief validation ends early")
         }
-        return header.compressionId != 0 || target(header) != nil
+        return found.batch
     }
 
     /// The codec that the batch must get; nil if it has the right one.
@@ -74,9 +79,12 @@ package struct ProduceBatchValidator {
         return codec
     }
 
-    /// Returns nil if `isBrief` is set and the batch takes too long.
-    private func validate(_ records: RecordsField, isBrief: Bool) throws(InvalidBatchError) -> RecordBatch? {
-        var batch = try single(records)
+    /// A brief validation has a `limit` for the bytes that it decompresses, and returns nil if the batch takes too long.
+    private func validate(
+        _ batch: consuming RecordBatch, limit: Int?
+    ) throws(InvalidBatchError) -> (batch: RecordBatch, expandedCount: Int)? {
+        var batch = consume batch
+        let isBrief = limit != nil
         if batch.header.baseOffset != .zero {
             throw InvalidBatchError(
                 code: .invalidRecord,
@@ -85,7 +93,7 @@ package struct ProduceBatchValidator {
         }
         try checkSize(batch.bytes.count)
         var rules = rules
-        if isBrief { rules.expansionLimit = min(rules.expansionLimit, ProduceBatchValidator.briefExpansion(batch.bytes.count)) }
+        if let limit { rules.expansionLimit = min(rules.expansionLimit, limit) }
         let found: ValidatedBatch
         do throws(BatchError) {
             found = try batch.validate(rules)
@@ -104,7 +112,7 @@ package struct ProduceBatchValidator {
         } else {
             batch.setTimes(isLogAppendTime: false, max: found.maxTimestamp)
         }
-        return batch
+        return (batch, found.expandedCount)
     }
 
     // MARK: Form

@@ -27,32 +27,35 @@ enum ListTransactionsHandler {
                 }
             }
             guard !response.errorCode.isError else { return call.answer(response) }
-            found = found.filter { request.admits($0.transaction, now: call.shard.node.wallClock) }
-            guard let expression else { return answer(response, found, call) }
+            let now = call.shard.node.wallClock
             // A coordinator has up to a million ids.
-            call.runOnPool({ [found] in found.filter { expression.matches($0.transactionalId) } }) { answer(response, $0, call) }
+            call.runOnPool({ [found] in request.states(among: found, expression, now) }) { states in
+                response.transactionStates = states
+                call.answer(response)
+            }
         }
     }
+}
 
-    private static func answer(_ response: ListTransactionsResponse, _ found: [ListedTransaction], _ call: Call) {
-        var response = response
-        response.transactionStates = found.sorted { $0.transactionalId < $1.transactionalId }.map { entry in
+extension ListTransactionsRequest {
+    /// Returns those of `found` that pass all filters, by their ids.
+    fileprivate func states(
+        among found: [ListedTransaction], _ expression: NamePattern?, _ now: Timestamp
+    ) -> [ListTransactionsResponse.TransactionState] {
+        let (states, producers) = (Set(stateFilters), Set(producerIdFilters))
+        let wanted = found.filter { entry in
+            let (age, isTooOld) = now.milliseconds.subtractingReportingOverflow(entry.transaction.startMs)
+            return (states.isEmpty || states.contains(entry.transaction.state.name))
+                && (producers.isEmpty || producers.contains(entry.transaction.producerId))
+                && (durationFilter < 0 || isTooOld || age > durationFilter) && expression?.matches(entry.transactionalId) ?? true
+        }
+        return wanted.sorted { $0.transactionalId < $1.transactionalId }.map { entry in
             ListTransactionsResponse.TransactionState {
                 $0.transactionalId = entry.transactionalId
                 $0.producerId = entry.transaction.producerId
                 $0.transactionState = entry.transaction.state.name
             }
         }
-        call.answer(response)
-    }
-}
-
-extension ListTransactionsRequest {
-    fileprivate func admits(_ transaction: Transaction, now: Timestamp) -> Bool {
-        let (age, isTooOld) = now.milliseconds.subtractingReportingOverflow(transaction.startMs)
-        return (stateFilters.isEmpty || stateFilters.contains(transaction.state.name))
-            && (producerIdFilters.isEmpty || producerIdFilters.contains(transaction.producerId))
-            && (durationFilter < 0 || isTooOld || age > durationFilter)
     }
 }
 

@@ -93,7 +93,7 @@ extension ByteReader {
     ) throws(DecodeError) -> Int? {
         guard let count = try readLength(flexible, field) else { return nil }
         guard count <= remaining / minimum else { throw failure(.lengthTooLarge(count), field) }
-        try charge(count * stride, field)
+        try charge(count, stride: stride, field)
         return count
     }
 

@@ -119,5 +119,8 @@ import WireProtocol
                 $0.protocolType = "connect"
             }, version: 9)
         #expect(refused.errorCode == .inconsistentGroupProtocol)
+        var wide = join
+        wide.protocols += (0..<100).map { number in JoinGroupRequest.JoinGroupRequestProtocol { $0.name = "p\(number)" } }
+        #expect(try peer.call(wide, version: 9).errorCode == .invalidRequest)
     }
 }

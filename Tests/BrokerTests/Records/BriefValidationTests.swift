@@ -28,21 +28,37 @@ import WireProtocol
 
     @Test(arguments: CompressionType.allCases)
     func `the usual batches are validated at once`(compression: CompressionType) throws {
-        #expect(try validator().validateBriefly(batch(Self.words, compression)) != nil)
+        #expect(try validator().validateAlone(batch(Self.words, compression)) != nil)
     }
 
     @Test(arguments: [CompressionType.gzip, .lz4, .zstd])
     func `a small batch that expands to megabytes is left to the pool, which takes it`(compression: CompressionType) throws {
         let records = try batch(ByteSlice([UInt8](repeating: 0, count: 20 << 20)), compression)
-        #expect(try validator().validateBriefly(records) == nil)
+        #expect(try validator().validateAlone(records) == nil)
         #expect(try validator().validate(records).header.recordCount == 1)
     }
 
     @Test func `what must be compressed anew is left to the pool if it is long`() throws {
         let anew = try validator(["compression.type": "gzip"])
         let noise = ByteSlice((0..<200_000).map { UInt8(truncatingIfNeeded: $0 &* $0 >> 9) })
-        #expect(try anew.validateBriefly(batch(noise, .none)) == nil)
-        #expect(try anew.validateBriefly(batch(noise, .zstd)) == nil)
-        #expect(try anew.validateBriefly(batch(Self.words, .zstd))?.header.compressionId == CompressionType.gzip.rawValue)
+        #expect(try anew.validateAlone(batch(noise, .none)) == nil)
+        #expect(try anew.validateAlone(batch(noise, .zstd)) == nil)
+        #expect(try anew.validateAlone(batch(Self.words, .zstd))?.header.compressionId == CompressionType.gzip.rawValue)
+    }
+
+    @Test func `of many compressed batches in one request the later ones are left to the pool`() throws {
+        var budget = ProduceBatchValidator.briefBytesMax
+        let (validator, records) = (try validator(), try batch(Self.words, .lz4))
+        let atOnce = try (0..<100).count { _ in try validator.validateBriefly(records, budget: &budget) != nil }
+        #expect(atOnce == 1 + ProduceBatchValidator.briefBytesMax / Self.words.count)
+        #expect(try validator.validateBriefly(batch(Self.words, .none), budget: &budget) != nil)
+    }
+}
+
+extension ProduceBatchValidator {
+    /// As the only batch of a request.
+    fileprivate func validateAlone(_ records: RecordsField) throws -> RecordBatch? {
+        var budget = ProduceBatchValidator.briefBytesMax
+        return try validateBriefly(records, budget: &budget)
     }
 }

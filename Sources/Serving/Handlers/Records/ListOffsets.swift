@@ -1,5 +1,5 @@
 // ListOffsets: the offsets of timestamps, and of special values such as the earliest and latest offset. A search by timestamp
-// reads old segments. The pool repeats it if some data is not in memory.
+// reads old segments. The pool repeats it if some data is not in memory or is compressed, and does it alone for many partitions.
 
 internal import Basics
 internal import ClusterImage
@@ -11,30 +11,40 @@ internal import Replication
 internal import WireProtocol
 
 enum ListOffsetsHandler {
+    /// The most searches in logs that an event loop does for one request.
+    private static let briefSearchesMax = 16
+
     static func handle(_ request: ListOffsetsRequest, _ call: Call) {
         let search = search(request, call)
-        if let response = search.run(.memoryOnly) { return call.answer(response) }
+        if search.searchCount <= briefSearchesMax, let response = search.run(.memoryOnly) { return call.answer(response) }
         call.runOnPool({ search.run(.mayBlock) }) { response in call.answer(response ?? ListOffsetsResponse()) }
     }
 
     /// Returns what to search in each partition, or the result if it is known without a search.
     private static func search(_ request: ListOffsetsRequest, _ call: Call) -> OffsetSearch {
-        OffsetSearch(
+        let repeated = repeatedPartitions(request)
+        return OffsetSearch(
             topics: request.topics.map { topic in
                 let view = call.shard.view.topic(topic.name)
-                var seen: Set<Int32> = []
-                var repeated: Set<Int32> = []
-                for partition in topic.partitions where !seen.insert(partition.partitionIndex).inserted {
-                    repeated.insert(partition.partitionIndex)
-                }
                 let lookups = topic.partitions.map { partition in
-                    repeated.contains(partition.partitionIndex)
+                    repeated.contains(TopicPartition(topic.name, partition.partitionIndex))
                         ? failed(partition.partitionIndex, .invalidRequest)
                         : lookup(partition, view, call, ofAnyReplica: request.replicaId == anyReplica)
                 }
                 return (topic.name, lookups)
             }, isCommittedOnly: request.isolationLevel == 1, isReplica: request.replicaId >= 0 || request.replicaId == anyReplica,
             logger: call.shard.logger)
+    }
+
+    private static func repeatedPartitions(_ request: ListOffsetsRequest) -> Set<TopicPartition> {
+        var (seen, repeated): (Set<TopicPartition>, Set<TopicPartition>) = ([], [])
+        for topic in request.topics {
+            for partition in topic.partitions {
+                let id = TopicPartition(topic.name, partition.partitionIndex)
+                if !seen.insert(id).inserted { repeated.insert(id) }
+            }
+        }
+        return repeated
     }
 
     private static func failed(_ index: Int32, _ code: ErrorCode) -> OffsetSearch.PartitionSearch {
@@ -111,6 +121,14 @@ private struct OffsetSearch: Sendable {
     /// Whether the request is from a follower, or accepts any replica: then it may read up to the log end offset.
     let isReplica: Bool
     let logger: Logger
+
+    /// The number of partitions whose records must be read.
+    var searchCount: Int {
+        topics.lazy.flatMap(\.partitions).count { search in
+            guard case .log(_, _, _, let timestamp, _) = search else { return false }
+            return timestamp >= 0 || timestamp == SpecialTimestamp.maxTimestamp.rawValue
+        }
+    }
 
     static func failed(_ index: Int32, _ code: ErrorCode) -> Result {
         Result {

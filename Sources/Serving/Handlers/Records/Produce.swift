@@ -39,6 +39,8 @@ final class ProduceOperation {
     private var remaining = 0
     private var timer: TimerToken?
     private var hasError = false
+    /// What the loop may still decompress for this request.
+    private var briefBudget = ProduceBatchValidator.briefBytesMax
     /// Throttle time of the client: a disk gets full, or a quota is exceeded.
     private var throttleTime: Duration = .zero
     /// What the coordinator of a transaction is asked; nil without one.
@@ -152,7 +154,8 @@ final class ProduceOperation {
         }
         let validator = ProduceBatchValidator(topic, partition.id, version: call.version, now: call.shard.node.wallClock)
         do throws(InvalidBatchError) {
-            if let batch = try validator.validateBriefly(records) { return append(batch, partition, position) }
+            let batch = try validator.validateBriefly(records, budget: &briefBudget)
+            if let batch { return append(batch, partition, position) }
         } catch {
             return fail(error, partition, position)
         }
