@@ -11,6 +11,7 @@ from confluent_kafka import Producer
 
 from conftest import BINARY, FULL, ROOT, free_port, go_on, pause, until
 from history import Writer, faults, read
+from test_missing_records import stop
 from test_quorum import cluster, is_open, live, make_node, nodes, topics  # noqa: F401
 from test_replication import addresses, consume, described, in_sync, make, produce, three  # noqa: F401
 
@@ -191,6 +192,26 @@ def test_a_drained_broker_leads_nothing_and_a_decommissioned_one_is_gone(three, 
     martlet(three, "cluster", "reassign", "work", "--to", "1,2", "-r", "2", "--execute")
     until(lambda: all(sorted(p.replicas) == [1, 2] for p in described(three, "work").values()))
     assert sorted(consume(three, "work", 1000, 8)) == list(range(1000))
+
+
+def test_whom_people_elect_leads_at_once_though_it_lacks_records(three):
+    make(three, "work", factor=2, min_insync_replicas="1")
+    in_sync(three, "work", 2)
+    produce(three, "work", range(100))
+    found = described(three, "work")[0]
+    leader = node_of(three, found.leader)
+    follower = node_of(three, next(number for number in found.replicas if number != found.leader))
+    stop(follower)
+    in_sync([node for node in three if node is not follower], "work", 1)
+    produce([leader], "work", range(100, 200))
+    leader.kill()
+    follower.start()
+    rest = [node for node in three if node is not leader]
+    until(lambda: described(rest, "work")[0].leader == -1)
+    until(lambda: martlet(rest, "cluster", "elect", "unclean", "work:0", "-y") is not None)
+    until(lambda: described(rest, "work")[0].leader == follower.number)
+    produce(rest, "work", range(200, 300))
+    assert sorted(consume(rest, "work", 200, 1)) == [*range(100), *range(200, 300)]
 
 
 def test_no_fault_of_nodes_network_and_disk_costs_a_record():

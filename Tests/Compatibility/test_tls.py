@@ -9,7 +9,7 @@ import time
 
 import pytest
 from confluent_kafka import Producer
-from conftest import BINARY, Broker, free_port, until
+from conftest import BINARY, ROOT, Broker, free_port, until
 from test_tour import run
 
 PASSWORD = "secret"
@@ -339,3 +339,20 @@ def test_a_client_that_asks_for_new_keys_goes_on(make_secured):
     finally:
         client.kill()
         client.wait()
+
+
+def test_openssl_frees_nothing_at_the_exit_while_loops_use_it(make_secured, tmp_path):
+    shim = tmp_path / "exit_handlers.so"
+    subprocess.run(["gcc", "-shared", "-fPIC", "-o", shim, ROOT / "Tests/Compatibility/exit_handlers.c"], check=True)
+    environment = os.environ | {"LD_PRELOAD": str(shim)}
+    assert b"libcrypto" in subprocess.run(["openssl", "ciphers"], env=environment, capture_output=True).stderr
+    secured = make_secured()
+    done = secured.martlet("topic", "list", env=environment)
+    assert done.returncode == 0 and b"libcrypto" not in done.stderr
+    # libcurl may be the first to load it.
+    issuer = (f"token.endpoint.url=http://127.0.0.1:{free_port()}", "client.id=a", "client.secret=b")
+    login = ["security.protocol=SASL_PLAINTEXT", "sasl.mechanism=OAUTHBEARER", *(f"sasl.oauthbearer.{each}" for each in issuer)]
+    done = subprocess.run(
+        [BINARY, "topic", "list", "-b", secured.address, "--timeout", "1s", *(flag for each in login for flag in ("-X", each))],
+        env=environment, capture_output=True, timeout=60)
+    assert b"there is no token" in done.stderr and b"libcrypto" not in done.stderr

@@ -231,6 +231,15 @@ def test_a_login_ends_unless_the_client_logs_in_again(make_guarded, issuer):
     assert (code, answer) == (0, b"") and 230_000 < life <= 330_000
 
 
+def test_a_short_login_may_be_renewed_after_half_its_life(make_guarded):
+    client = RawClient(make_guarded("connections.max.reauth.ms=1000").guarded)
+    assert client.login("alice", "a") == (0, 1000)
+    for _ in range(3):
+        assert client.login("alice", "a") == (0, 1000)
+        began = time.monotonic()
+        until(lambda began=began: time.monotonic() - began > 0.55)
+
+
 def test_clients_that_stay_log_in_again(make_guarded, issuer):
     """For three lives of a login, nobody loses a connection in the middle of its work."""
     guarded = make_guarded("connections.max.reauth.ms=2000")

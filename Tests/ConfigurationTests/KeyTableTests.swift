@@ -50,6 +50,8 @@ import Testing
         ("consumer.session.timeout.ms", "group.consumer.min.session.timeout.ms", "40000", "39999"),
         ("consumer.heartbeat.interval.ms", "group.consumer.max.heartbeat.interval.ms", "7000", "7001"),
         ("share.delivery.count.limit", "group.share.max.delivery.count.limit", "7", "8"),
+        ("share.record.lock.duration.ms", "group.share.max.record.lock.duration.ms", "3600000", "3600001"),
+        ("share.partition.max.record.locks", "group.share.max.partition.max.record.locks", "10000", "10001"),
         ("streams.num.warmup.replicas", "group.streams.max.warmup.replicas", "3", "4"),
         ("streams.task.offset.interval.ms", "group.streams.min.task.offset.interval.ms", "20000", "19999"),
     ])

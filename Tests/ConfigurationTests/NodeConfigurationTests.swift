@@ -142,4 +142,13 @@ private func layers(
         #expect(settings.isCompacted && settings.hasDeletePolicy && settings.usesLogAppendTime)
         #expect(settings.compression == .lz4 && settings.messageBytesMax == 77)
     }
+
+    @Test func `a key that is not supported may have Kafka's default, as dumps of settings have it`() {
+        let keys = KeyTable.broker.keys.filter { $0.support == .refused || $0.support == .later }
+        #expect(keys.contains { $0.name == "principal.builder.class" && $0.defaultValue != nil })
+        for key in keys {
+            guard let value = key.defaultValue else { continue }
+            #expect(throws: Never.self, "\(key.name)") { try NodeConfiguration(given([key.name: value])) }
+        }
+    }
 }

@@ -152,4 +152,16 @@ import WireProtocol
         #expect(unknown.errorCode == .controllerIdNotRegistered)
         #expect(unknown.errorMessage == "Controller ID 7 is not currently registered.")
     }
+
+    @Test(arguments: [(Int16(31), ErrorCode.unsupportedVersion), (32, .none)])
+    func `rules for networks need their level of metadata.version`(level: Int16, code: ErrorCode) throws {
+        var controller = try controller()
+        let record = FeatureLevelRecord { ($0.name, $0.featureLevel) = ("metadata.version", level) }
+        controller.replay(.featureLevel(record), at: controller.image.endOffset)
+        let rule = CreateAclsRequest.AclCreation {
+            ($0.resourceType, $0.resourceName, $0.resourcePatternType) = (2, "t", 3)
+            ($0.principal, $0.host, $0.operation, $0.permissionType) = ("User:anna", "10.0.0.0/8", 3, 3)
+        }
+        #expect(controller.createAccessRules(CreateAclsRequest { $0.creations = [rule] }).reply.results.map(\.errorCode) == [code])
+    }
 }

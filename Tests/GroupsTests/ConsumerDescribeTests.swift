@@ -138,6 +138,12 @@ import WireProtocol
         #expect(harness.settings.forGroup("g", in: harness.image).consumerAssignmentInterval == .seconds(2))
     }
 
+    @Test func `an assignor may be named by its class in Kafka`() throws {
+        let name = "org.apache.kafka.coordinator.group.assignor.RangeAssignor"
+        let node = try NodeConfiguration([ConfiguredValue(key: "group.consumer.assignors", value: name, origin: .flag)])
+        #expect(GroupSettings(node).consumerAssignors == ["range"])
+    }
+
     @Test func `the node's configuration gives the settings`() throws {
         let given = [
             ("group.consumer.session.timeout.ms", "46000"), ("group.consumer.heartbeat.interval.ms", "6000"),

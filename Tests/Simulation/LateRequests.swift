@@ -75,6 +75,33 @@ package enum LateRequests {
         let value = nodes.image?.configuration(.topic, "other")["retention.ms"]
         return value == "2222222" ? nil : "the setting is \(value ?? "gone")"
     }
+
+    /// What has become of a topic that was made anew, after the response to its deletion was lost and the broker has asked again; nil if
+    /// it is there.
+    package static func lossByRepetition(seed: UInt64) -> String? {
+        let nodes = SeparateNodes(seed: seed, controllers: 1, brokers: [[], []])
+        let (controller, near, far) = (nodes.controllers[0], nodes.brokers[0], nodes.brokers[1])
+        guard nodes.begin(), nodes.ask(creation("orders"), version: 5, of: near)?.isDone ?? false,
+            // The broker has its connection to the controller afterwards.
+            nodes.ask(creation("other"), version: 5, of: far)?.isDone ?? false
+        else { return "the world does not begin" }
+        nodes.internet.close(from: controller.name, to: far.name, for: 5_000_000_000)
+        let deletion = DeleteTopicsRequest {
+            $0.topics = [DeleteTopicsRequest.DeleteTopicState { $0.name = "orders" }]
+            $0.timeoutMs = 30_000
+        }
+        var code: ErrorCode?
+        nodes.send(deletion, version: 6, to: far) { code = $0.responses.first?.errorCode }
+        guard nodes.world.run(seconds: 2, until: { nodes.image?.topic(named: "orders") == nil }),
+            let created = nodes.ask(creation("orders"), version: 7, of: near), created.isDone
+        else { return "the topic is not made anew" }
+        controller.kill(power: true)
+        nodes.wait(seconds: 1)
+        controller.start()
+        nodes.wait(seconds: 60)
+        guard nodes.image?.topic(named: "orders")?.id == created.topics.first?.topicId else { return "the newer topic is gone" }
+        return code == .unknownTopicOrPartition ? nil : "the deletion was not sent again: \(code.map { "\($0)" } ?? "no response")"
+    }
 }
 
 extension CreateTopicsResponse {

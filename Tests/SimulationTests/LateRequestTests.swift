@@ -13,4 +13,9 @@ import Testing
             #expect(loss == nil, "seed \(seed)")
         }
     }
+
+    @Test(arguments: [1, 2] as [UInt64])
+    func `a deletion that is sent again spares a topic that was made anew`(seed: UInt64) {
+        #expect(LateRequests.lossByRepetition(seed: seed) == nil)
+    }
 }
