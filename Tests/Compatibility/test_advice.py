@@ -1,5 +1,7 @@
 """What commands say where a connection or a right is missing: the cause first, then what mends it, and no waiting in between."""
+import contextlib
 import re
+import socket
 import subprocess
 
 import pytest
@@ -55,6 +57,15 @@ def test_a_certificate_is_refused_at_once_with_the_way_out(make_secured, certifi
 def test_the_port_of_the_console_is_no_listener(make_broker):
     code, last, _ = topics(f"127.0.0.1:{admin_port(make_broker(SETTING))}", timeout="2s")
     assert code == 5 and "such as HTTP" in last, last
+
+
+def test_only_addresses_that_are_silent_are_named(broker):
+    """They take connections and answer nothing, as suspended brokers do. The first address of the list is tried last."""
+    with contextlib.ExitStack() as stack:
+        silent = [f"127.0.0.1:{stack.enter_context(socket.create_server(('127.0.0.1', 0))).getsockname()[1]}" for _ in range(4)]
+        code, _, said = topics(",".join([broker.address, *silent]))
+    named = re.search("no response from (.*) yet", said)
+    assert code == 0 and named and set(named[1].split(", ")) <= set(silent), said
 
 
 @pytest.fixture

@@ -80,6 +80,9 @@ def test_every_screen_opens_without_a_complaint_of_the_browser(shop, browser):
         unnamed = browser.run("[...document.querySelectorAll('input:not([type=hidden]), select, textarea, button, a')].filter("
                               "e => !(e.ariaLabel || e.labels?.length || e.innerText.trim())).map(e => e.outerHTML)")
         assert unnamed == [], f"{screen} has fields without a name"
+    browser.look(1920)
+    edges = browser.run("['header .brand', 'main h1'].map(name => document.querySelector(name).getBoundingClientRect().left)")
+    assert edges[0] == edges[1] > 300, "on a wide screen the top bar begins where the content does"
     assert browser.complaints() == []
 
 
@@ -115,6 +118,8 @@ def test_a_record_leads_to_its_neighbours_over_the_markers_of_transactions(shop)
         return link and int(link[1])
 
     assert [neighbour(0, "Older"), neighbour(0, "Newer"), neighbour(2, "Older"), neighbour(2, "Newer")] == [None, 2, 0, None]
+    until(lambda: re.search(r">books</a>.*?>committed<", ask(port(shop), "/console/transactions")[2].decode()), 60,
+          "the end of the transaction is called committed")
 
 
 def test_a_record_that_cannot_be_written_stays_in_its_form(shop):
@@ -160,6 +165,12 @@ def test_dead_letters_that_came_back_one_by_one_do_not_count_for_the_next_comman
         return [values.count("order 7") - 1] + [values.count(f"late {number}") for number in range(1, 4)]
 
     assert came_back() == [0, 1, 0, 0]
+    # The group that keeps the marks reads nothing, so it is not behind.
+    assert "orders.dlq.redrive" in run(shop, "group", "list", "--internal")
+    assert b"billing" in ask(port(shop), "/console/groups")[2]
+    for screen in ["", "groups", "topic-groups?name=orders.dlq"]:
+        status, _, page = ask(port(shop), f"/console/{screen}")
+        assert status == 200 and b"group?name=orders.dlq.redrive" not in page, screen
     run(shop, "dlq", "redrive", "orders.dlq", "-n", "2", "--execute")
     assert came_back() == [1, 1, 1, 0]
     run(shop, "dlq", "redrive", "orders.dlq", "-n", "1", "--execute")
@@ -190,6 +201,7 @@ def test_a_share_group_says_what_its_records_wait_for_and_its_dead_letters_come_
     facts = browser.run("Object.fromEntries([...document.querySelectorAll('dl div')].map(d => "
                         "[d.querySelector('dt').innerText, d.querySelector('dd').innerText]))")
     assert facts["Delayed"] == "1" and facts["Members"] == "1" and int(facts["Unacked"]) == len(taken) - 2, facts
+    assert int(facts["Ready"]) == 5 - len(taken), facts
     until(lambda: browser.open(console + "dead-letters?name=dlq.jobs") or "Put all 1 back" in browser.text(), 60)
     assert "a member of workers rejected it" in browser.text() and "jobs-0 offset 0" in browser.text()
     browser.open(console + "record?name=dlq.jobs&partition=0&offset=0")
@@ -235,6 +247,7 @@ def test_offsets_of_a_group_with_members_move_too(shop):
 
 def test_one_dead_letter_goes_back_from_the_list(shop, browser):
     browser.open(shop.console + "dead-letters?name=orders.dlq")
+    assert browser.text().index("Put all 1 back") < browser.text().index("no price"), "the button for all stands above the rows"
     browser.tab_to("Put offset 0 back")
     browser.press_and_wait()
     assert "orders has the record again" in browser.text()

@@ -6,10 +6,11 @@ import struct
 
 import pytest
 from admin_listener import SETTING, ask
-from conftest import until
+from conftest import free_port, until
 from confluent_kafka import Producer
 from raw_client import RawClient
 from test_console import browser, guarded, log_in, port, post, run, shop  # noqa: F401
+from test_quorum import cluster, live, make_node  # noqa: F401
 
 
 def page(broker, screen, **headers):
@@ -18,6 +19,12 @@ def page(broker, screen, **headers):
 
 def rows(text):
     return text.count("<tr>") - text.count("<thead>")
+
+
+def setting(broker, screen, key):
+    """The value of a setting and where it comes from, if the table of the page has it."""
+    found = re.search(rf'<div>{re.escape(key)}<br>.*?class="data">([^<]*)<.*?"From"><div>([^<]*)<', page(broker, screen))
+    return found and found.groups()
 
 
 # Long lists
@@ -54,6 +61,21 @@ def test_partitions_come_in_pages_for_topics_and_groups(make_broker):
     assert rows(page(broker, "group?name=readers&page=3")) == 50
 
 
+def test_the_form_that_moves_offsets_has_boxes_for_a_hundred_topics_and_keeps_the_chosen(make_broker):
+    broker = make_broker(SETTING)
+    topics = [f"topic-{number:03}" for number in range(103)]
+    run(broker, "topic", "create", *topics)
+    run(broker, "group", "reset", "readers", *topics, "--to", "start", "--execute")
+
+    def boxes(found):
+        return re.findall(r'type="checkbox" name="topic" value="([^"]+)"', found)
+
+    found = page(broker, "group-offsets?name=readers")
+    assert boxes(found) == topics[:100] and "The group reads 3 more topics." in found
+    found = page(broker, "group-offsets?name=readers&topic=topic-102")
+    assert boxes(found) == topics[:99] + ["topic-102"] and 'value="topic-102" checked' in found
+
+
 # Topics
 
 def test_the_list_of_topics_shows_what_grows(shop):  # noqa: F811
@@ -69,7 +91,21 @@ def test_a_topic_says_how_much_it_has_and_how_long_it_stays(shop):  # noqa: F811
     run(shop, "topic", "set", "orders", "retention.ms=172800000")
     facts = dict(re.findall(r"<dt>([^<]*)</dt><dd>(.*?)</dd>", page(shop, "topic?name=orders")))
     assert facts["Records"] == "1,000" and facts["Kept"] == "2d" and facts["Partitions"] == "3"
-    assert "retention.ms" in page(shop, "topic-settings?name=orders.dlq"), "with its default, too"
+    assert setting(shop, "topic-settings?name=orders", "retention.ms") == ("172800000", "this topic")
+    assert setting(shop, "topic-settings?name=orders.dlq", "retention.ms") == ("604800000", "default")
+
+
+@pytest.mark.parametrize("screen, key, loss, origin", [
+    ("topic-settings?name=orders", "retention.ms", "all 1000 records in orders", "this topic"),
+    ("broker?id=1", "log.retention.ms", "all 1001 records in 2 topics", "this broker")])
+def test_a_setting_that_deletes_records_needs_its_box_checked(shop, screen, key, loss, origin):  # noqa: F811
+    assert 'name="mayDelete"' in page(shop, screen)
+    assert post(shop, screen, action="set", key=key, value=86400000)[0] == 303, "no record is a day old"
+    status, _, text = post(shop, screen, action="set", key=key, value=7)
+    assert status == 400 and f"This deletes {loss} within minutes. Nothing was changed." in text, text
+    until(lambda: setting(shop, screen, key) == ("86400000", origin), 30)
+    assert post(shop, screen, action="set", key=key, value=7, mayDelete=1)[0] == 303
+    until(lambda: setting(shop, screen, key) == ("7", origin), 30)
 
 
 def test_what_a_search_finds_can_be_saved(shop):  # noqa: F811
@@ -133,6 +169,41 @@ def test_the_connections_of_nodes_stand_aside(shop):  # noqa: F811
     del clients, client
 
 
+def test_clients_and_their_connections_show_how_much_they_write(shop):  # noqa: F811
+    producer = Producer({"bootstrap.servers": shop.address, "client.id": "till-writer", "linger.ms": 0})
+
+    def columns(screen):
+        """The clients and columns with KiB or MiB a second. The requests and responses around the records are less."""
+        lines = re.findall(r"<tr>(?:(?!</tr>).)*?(till-\w+)(.*?)</tr>", page(shop, screen), re.S)
+        return {(name, title) for name, cells in lines for title in re.findall(r'"(Writes|Reads)"><div>[\d.,]+\s[KM]iB/s', cells)}
+
+    def are_shown():
+        producer.produce("orders", b"x" * 200_000, partition=0)
+        producer.flush(30)
+        return columns("clients") == columns("clients?client=till-writer") == {("till-writer", "Writes")}
+
+    until(are_shown, 60, "the producer writes")
+
+
+# Brokers
+
+def test_a_broker_without_heartbeats_is_called_down(make_node):  # noqa: F811
+    controller = free_port()
+    voters = f"1@127.0.0.1:{controller}"
+    first = make_node(controller, controller_quorum_voters=voters, martlet_admin_listener="http://127.0.0.1:0")
+    second = make_node(controller_quorum_voters=voters)
+    first.start()
+    second.start()
+    until(lambda: len(live(first.address)) == 2)
+
+    def states():
+        return re.findall(r'data-title="State">.*?>(\w+)</span>', page(first, "brokers"))
+
+    until(lambda: states() == ["active", "active"], 60)
+    second.kill()
+    until(lambda: states() == ["active", "down"], 60)
+
+
 # What the script does
 
 def test_new_records_come_by_themselves_until_somebody_looks_at_older_ones(shop, browser):  # noqa: F811
@@ -149,7 +220,6 @@ def test_new_records_come_by_themselves_until_somebody_looks_at_older_ones(shop,
     browser.open(shop.console + "groups")
     assert browser.run("[...document.querySelectorAll('.switch')].map(e => e.innerText.trim() + e.control.checked)") == [
         "Livefalse", "Local timefalse"]
-
 
 
 def test_times_are_shown_in_the_zone_of_the_browser_for_those_who_want_it(shop, browser):  # noqa: F811
@@ -179,3 +249,4 @@ def test_somebody_who_may_only_write_sees_the_topic_and_no_false_numbers(guarded
     assert "martlet acl add --allow alice --operation read --topic orders" in text
     overview = page(guarded, "", Cookie=cookie)
     assert "<dt>Brokers</dt>" in overview and "<dt>Partitions</dt>" not in overview and "<dt>Size</dt>" not in overview
+    assert "All is well" in overview and "log director" not in overview.lower(), overview

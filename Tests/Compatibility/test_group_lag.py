@@ -50,8 +50,12 @@ def test_a_group_that_hangs_at_its_first_record_is_behind_everywhere(cluster, st
     assert known["martlet_group_lag_seconds"] > 0
     for path in ("", "groups", "topic-groups?name=jobs"):
         assert shown(cluster, path, "stuck") == [122], path
-    assert "122 records wait" in page(cluster, "group?name=stuck")
-    assert "122 records wait" in martlet(cluster, "group", "describe", "stuck").stderr
+    for path in ("", "groups"):
+        assert '122 <span class="off">nothing was committed</span>' in page(cluster, path), path
+    told = page(cluster, "group?name=stuck")
+    assert "122 records wait" in told and "has committed nothing in 3 partitions yet" in told
+    told = martlet(cluster, "group", "describe", "stuck").stderr
+    assert "122 records wait" in told and "it has committed nothing in 3 partitions, so all 122 records there count" in told
 
     def named():
         told = martlet(cluster, "group", "explain", "stuck").stderr
@@ -78,6 +82,9 @@ def test_members_that_fail_at_the_first_record_leave_the_lag_behind(cluster):
 def test_a_first_commit_does_not_raise_the_lag(cluster, stuck):
     stuck.commit(offsets=[TopicPartition("jobs", 0, 1)], asynchronous=False)
     assert lag(cluster, "stuck")["lag"] == metrics(cluster, "stuck")["martlet_group_lag_records"] == 121
+    unbegun = sum(row["lag"] for row in lag(cluster, "stuck")["partitions"] if row["committed"] is None)
+    assert f'121 <span class="off">{unbegun} where nothing was committed</span>' in page(cluster, "groups")
+    assert f"nothing in 2 partitions, so all {unbegun} records there count" in martlet(cluster, "group", "describe", "stuck").stderr
     stuck.close()
     # Without members the topics count in which something was committed.
     assert lag(cluster, "stuck")["lag"] == metrics(cluster, "stuck")["martlet_group_lag_records"] == 121
@@ -101,3 +108,4 @@ def test_a_group_that_only_stores_offsets_reads_no_other_partition(cluster):
     martlet(cluster, "group", "reset", "books", "jobs:0", "--to-latest", "--execute")
     assert [row["partition"] for row in lag(cluster, "books")["partitions"]] == [0]
     assert metrics(cluster, "books")["martlet_group_lag_records"] == 0
+    assert shown(cluster, "groups", "books") == [0] and "nothing was committed" not in page(cluster, "groups")

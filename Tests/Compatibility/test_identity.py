@@ -1,7 +1,7 @@
 """A data folder belongs to one node of one cluster, and to one process."""
 import subprocess
 
-from conftest import BINARY, free_port
+from conftest import BINARY, free_port, until
 
 
 def start(broker, *settings):
@@ -16,9 +16,27 @@ def test_a_folder_of_another_node_or_cluster_is_refused(make_broker):
     broker = make_broker()
     assert "use" in start(broker)
     broker.stop()
-    assert "node" in start(broker, "node.id=7")
-    assert "cluster" in start(broker, "cluster.id=AAAAAAAAAAAAAAAAAAAAAQ")
+    remedy = ". If a node ran here alone and nobody needs its topics, stop it and empty the directory"
+    assert f"{broker.folder} belongs to node 1, but node.id is 7{remedy}" in start(broker, "node.id=7")
+    said = start(broker, "cluster.id=AAAAAAAAAAAAAAAAAAAAAQ")
+    assert f"{broker.folder} belongs to cluster " in said and f"but cluster.id is AAAAAAAAAAAAAAAAAAAAAQ{remedy}" in said
     broker.start()
+    broker.stop()
+
+
+def test_a_lone_node_that_is_given_three_voters_warns_that_it_stays_alone(make_broker):
+    warning = "controller.quorum.voters has no effect: the metadata log names other voters"
+    broker = make_broker()
+    broker.stop()
+    assert warning not in broker.log.read_text()
+    voters = [f"127.0.0.1:{free_port()}" for _ in range(3)]
+    broker.settings = [
+        "process.roles=broker,controller", "node.id=1", "controller.listener.names=CONTROLLER",
+        f"listeners=PLAINTEXT://{broker.address},CONTROLLER://{voters[0]}",
+        "controller.quorum.voters=" + ",".join(f"{number}@{address}" for number, address in enumerate(voters, 1))]
+    broker.start()
+    line = until(lambda: [line for line in broker.log.read_text().splitlines() if warning in line], 30)[0]
+    assert line.endswith("configured=1,2,3 voters=1"), line
     broker.stop()
 
 
