@@ -3,7 +3,8 @@
     compose_nodes.py ROOT FILE FOLDER
 
 Reads what such files have: variables, commands, health checks, what depends on what, names and mounted folders. `x-test` names the
-topics that must be there when the services that make them have ended, and takes a record.
+topics that must be there when the services that make them have ended, and takes a record. Services of the image `martlet` need that
+image as ROOT, which has no shell.
 """
 import pathlib
 import shlex
@@ -15,8 +16,11 @@ import yaml
 from conftest import until
 from network import Network, enter
 
+FILES = pathlib.Path(__file__).resolve().parent / "compose"
 BASE = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/home/appuser"}
 START = ["/etc/kafka/docker/run"]
+# The entry point and the command of the image `martlet`.
+PROGRAM, BROKER = ["/usr/bin/martlet"], ["broker", "/etc/martlet/server.properties"]
 
 
 def words(value):
@@ -35,10 +39,12 @@ class Service:
         given = about.get("environment") or {}
         pairs = given.items() if isinstance(given, dict) else (entry.split("=", 1) for entry in given)
         self.variables = BASE | {name: self.plain(value) for name, value in pairs}
-        self.mounts = {"/tmp": self.folder / "tmp", "/var/lib/kafka/data": self.folder / "data"}
+        self.is_small = about["image"] == "martlet"
+        self.mounts = {"/tmp": self.folder / "tmp"} | ({} if self.is_small else {"/var/lib/kafka/data": self.folder / "data"})
         for volume in about.get("volumes", []):
             source, target = volume.split(":")[:2]
-            self.mounts[target] = (pathlib.Path(__file__).parent / "compose" / source).resolve()
+            # A volume with a name begins empty.
+            self.mounts[target] = FILES / source if "/" in source else self.folder / "data"
         depends = about.get("depends_on", [])
         self.depends = {each: (depends[each] if isinstance(depends, dict) else {}).get("condition") for each in depends}
         self.process = None
@@ -50,13 +56,15 @@ class Service:
 
     def command(self, *command):
         mounts = " && ".join(f"mount --bind {shlex.quote(str(source))} \"$0\"{target}" for target, source in self.mounts.items())
-        script = (f'{mounts} && mount -t proc proc "$0/proc" && mount --rbind /dev "$0/dev" &&'
-                  ' exec chroot --userspec=1000:1000 "$0" /bin/sh -c \'cd "$0" && exec "$@"\' "$@"')
+        script = (f'{mounts} && mount -t proc proc "$0/proc" && mount --rbind /dev "$0/dev" && place=$1 && shift &&'
+                  ' exec unshare --root="$0" --wd="$place" --setuid=1000 --setgid=1000 "$@"')
         place = self.about.get("working_dir", "/")
         return Network.at(self.host, "unshare", "--mount", "sh", "-c", script, str(self.root), place, *map(self.plain, command))
 
     def start(self):
         own = words(self.about.get("entrypoint")) + words(self.about.get("command"))
+        if self.is_small:
+            own = PROGRAM + (own or BROKER)
         self.process = subprocess.Popen(
             self.command(*(own or START)), env=self.variables, stdin=subprocess.DEVNULL, stdout=open(self.output, "wb"),
             stderr=subprocess.STDOUT)
@@ -66,7 +74,7 @@ class Service:
 
     def is_healthy(self):
         assert self.process.poll() is None, f"{self.name} has ended: {self.output.read_text()}"
-        test = self.about["healthcheck"]["test"]
+        test = self.about.get("healthcheck", {}).get("test") or ["CMD", *PROGRAM, "cluster", "health", "--node"]
         if isinstance(test, str):
             test = ["CMD-SHELL", test]
         return self.run(*(test[1:] if test[0] == "CMD" else ["/bin/sh", "-c", test[1]])).returncode == 0

@@ -3,10 +3,12 @@ import fcntl
 import hashlib
 import json
 import os
+import re
 import subprocess
 import sys
 
 import pytest
+import yaml
 
 from conftest import FULL, ROOT, free_port, run_as_root, until
 from debian import PACKAGES, inside, package
@@ -133,13 +135,31 @@ def test_the_image_for_compose_files_starts_one_node_and_three(tmp_path):
         assert done.returncode == 0, done.stdout + done.stderr
 
 
-@pytest.mark.parametrize("file", sorted(path.stem for path in (ROOT / "Tests/Compatibility/compose").glob("*.yaml")))
-def test_compose_files_as_people_have_them_come_up_with_their_topics(file, tmp_path):
+def compose(name, file, folder):
+    """Brings up the services of a file on an image, and ends them."""
     run_as_root("unshare", "--net", "--mount", "--pid", "--fork", "ip", "link", "add", "probe", "type", "bridge")
-    root, _ = unpack(image("martlet-kafka-image"), tmp_path)
-    (tmp_path / "services").mkdir()
+    root, _ = unpack(image(name), folder)
+    for made in (root / "proc", root / "dev", folder / "services"):
+        made.mkdir(exist_ok=True)
     done = subprocess.run(
-        [sys.executable, str(ROOT / "Tests/Compatibility/compose_nodes.py"), str(root),
-         str(ROOT / f"Tests/Compatibility/compose/{file}.yaml"), str(tmp_path / "services")],
+        [sys.executable, ROOT / "Tests/Compatibility/compose_nodes.py", root, file, folder / "services"],
         capture_output=True, text=True, timeout=600)
     assert done.returncode == 0, done.stdout + done.stderr
+
+
+@pytest.mark.parametrize("file", sorted(path.stem for path in (ROOT / "Tests/Compatibility/compose").glob("*.yaml")))
+def test_compose_files_as_people_have_them_come_up_with_their_topics(file, tmp_path):
+    compose("martlet-kafka-image", ROOT / f"Tests/Compatibility/compose/{file}.yaml", tmp_path)
+
+
+def test_the_compose_file_of_the_manual_gives_a_cluster_of_three(tmp_path):
+    """One more service makes a topic when the nodes are healthy. By their settings it needs all three, and its record two."""
+    content = yaml.safe_load(re.search(r"```yaml\n(.*?)```", (ROOT / "Docs/install.md").read_text(), re.S)[1])
+    nodes = list(content["services"])
+    content["services"]["init"] = {
+        "image": "martlet", "command": "topic create orders -b node1:19092",
+        "depends_on": {node: {"condition": "service_healthy"} for node in nodes}}
+    content["x-test"] = {"brokers": "node3:19092", "topics": ["orders"]}
+    (tmp_path / "compose.yaml").write_text(yaml.safe_dump(content, sort_keys=False))
+    compose("martlet-image", tmp_path / "compose.yaml", tmp_path)
+    assert [node for node in nodes if (tmp_path / f"services/{node}/data/data/orders-0").is_dir()] == ["node1", "node2", "node3"]

@@ -4,7 +4,9 @@ import os
 import re
 import shutil
 import signal
+import socket
 import subprocess
+import time
 
 import pytest
 
@@ -50,6 +52,8 @@ def test_the_service_of_the_package_passes_the_tour(system):
     (system.root / "run/notify").chmod(0o777)
     unit = (system.root / "lib/systemd/system/martlet.service").read_text()
     settings = dict(re.findall(r"^(\w+)=(.*)$", unit, re.M))
+    # The broker asks the kernel which pages it has, by calls that systemd's set for services lacks.
+    assert {"mincore", "cachestat"} <= set(re.search(r"^SystemCallFilter=(@system-service.*)$", unit, re.M)[1].split())
     service = subprocess.Popen(
         system.command(*settings["ExecStart"].split(), user=f"{settings['User']}:{settings['User']}",
                        folder=settings["WorkingDirectory"]),
@@ -69,6 +73,36 @@ def test_the_service_of_the_package_passes_the_tour(system):
         assert service.wait(timeout=60) == 0, service.stderr.read()
     finally:
         service.kill()
+
+
+def test_the_package_alone_runs_three_nodes_that_end_together(system):
+    system.install(package())
+    ports = [free_port() for _ in range(3)]
+    brokers = {"MARTLET_BROKERS": ",".join(f"127.0.0.1:{port}" for port in ports)}
+    begin = time.monotonic()
+    cluster = subprocess.Popen(
+        system.command("martlet", "cluster", "try", "--ports", ",".join(map(str, ports)), user="nobody:nogroup", folder="/tmp"),
+        env={"PATH": "/usr/sbin:/usr/bin:/sbin:/bin"}, stdin=subprocess.DEVNULL)
+
+    def listens(port):
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", port)) == 0
+
+    try:
+        until(lambda: cluster.poll() is not None or all(map(listens, ports)))
+        assert cluster.poll() is None
+        until(lambda: system.run("martlet", "cluster", "nodes", "--no-headers", variables=brokers).count("127.0.0.1:") == 3)
+        system.run("martlet", "cluster", "health", "--wait", "2m", variables=brokers)
+        print(f"three nodes were healthy {time.monotonic() - begin:.1f} s after the command")
+        system.run("martlet", "topic", "create", "orders", "--replication-factor", "3", variables=brokers)
+        nodes = [int(file.read_text()) for file in system.root.glob("tmp/data-cluster/*/pid")]
+        assert len(nodes) == 3 and all(os.path.exists(f"/proc/{node}") for node in nodes)
+        cluster.send_signal(signal.SIGINT)
+        assert cluster.wait(timeout=90) == 0
+        assert not any(os.path.exists(f"/proc/{node}") for node in nodes) and not any(map(listens, ports))
+    finally:
+        cluster.terminate()
+        cluster.wait(timeout=90)
 
 
 def test_the_dockerfile_makes_an_image_that_serves(system):
