@@ -19,9 +19,6 @@ package final class NamePattern: Sendable {
     /// What an expression and its matching may take. That is enough for 20,000 steps, such as a list of 500 long names.
     private static let memoryLimit = 2 << 20
 
-    /// The greatest weight of an expression, which takes up to some 50 ms to compile.
-    private static let weightMax = 2000
-
     /// What compiling has taken, in the steps of matching.
     package let compilationSteps: Int
     // Safety: the library guards what its matching changes with a lock of its own.
@@ -31,9 +28,9 @@ package final class NamePattern: Sendable {
 
     package init(_ text: String) throws(NamePatternProblem) {
         guard text.utf8.count <= NamePattern.lengthLimit else { throw NamePatternProblem(reason: "expression too long") }
-        let weight = NamePattern.weight(of: text)
-        guard weight <= NamePattern.weightMax else {
-            throw NamePatternProblem(reason: "expression has too many repetitions or Unicode classes")
+        let weight = PatternWeight(text).total
+        guard weight <= PatternWeight.max else {
+            throw NamePatternProblem(reason: "expression has too many repetitions, alternatives or Unicode classes")
         }
         compilationSteps = 1000 * weight + 50 * text.utf8.count
         let bytes = try NamePattern.translated(text).utf8.map { CChar(bitPattern: $0) }
@@ -64,23 +61,6 @@ package final class NamePattern: Sendable {
 
     /// The most steps that matching `name` takes.
     package func steps(for name: String) -> Int { size * (name.utf8.count + 1) }
-
-    /// Counts what takes RE2 long to compile: it makes copies of what is repeated, and hundreds of ranges for each Unicode class.
-    private static func weight(of text: String) -> Int {
-        var weight = 0
-        var rest = text.unicodeScalars[...]
-        while let scalar = rest.popFirst() {
-            switch scalar {
-            case "\\": if let escaped = rest.popFirst(), escaped == "p" || escaped == "P" { weight += 50 }
-            case "?", "*", "+": weight += 1
-            case "{":
-                let counts = rest.prefix(9).prefix { $0 != "}" }.split(separator: ",").compactMap { Int(String($0)) }
-                weight += 1 + min(1000, max(0, counts.max() ?? 0)) / 5
-            default: break
-            }
-        }
-        return weight
-    }
 
     /// Returns the expression as Debian's RE2 reads it: `(?<name>` is `(?P<name>` there. Its `\C`, a single byte, is unknown to Kafka.
     private static func translated(_ text: String) throws(NamePatternProblem) -> String {

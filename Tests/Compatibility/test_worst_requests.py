@@ -158,7 +158,7 @@ def test_no_expression_takes_long_to_compile(counted):
     """Of each part the most that are taken, and the most that a request can have."""
     member = Subscriber(counted.port, "compiled")
     assert member.subscribe("first") == 0
-    for part, most in [("\\PL", 39), ("a?", 1999), ("x{0,1000}", 9), ("[B-\U0001e900]", 4000)]:
+    for part, most in [("\\PL", 40), ("a?", 2000), ("x{0,900}", 2), ("(|a){100}", 18), ("[B-\U0001e900]", 4000)]:
         for count in (most, 32_000 // len(part.encode())):
             assert counted.of_loop(lambda: member.subscribe("(?i)" + part * count)) < EXPRESSION_BOUND, (part, count)  # noqa: B023
 

@@ -63,7 +63,7 @@ import WireProtocol
         #expect(optional.steps(for: "abc") > 2600 && optional.steps(for: "abcdefg") == 2 * optional.steps(for: "abc"))
     }
 
-    @Test(arguments: [("\\PL", 40), ("a?", 2000), ("x{0,1000}", 9)])
+    @Test(arguments: [("\\PL", 40), ("a?", 2000), ("x{0,1000}", 1), ("[(]{36}", 500), ("(|a){100}", 18), ("(a?[(])(?i){100}", 18)])
     func `an expression that would take long to compile is refused`(part: String, countMax: Int) {
         func reason(_ count: Int) -> String? {
             do throws(NamePatternProblem) {
@@ -73,7 +73,7 @@ import WireProtocol
                 return error.reason
             }
         }
-        let heavy = "expression has too many repetitions or Unicode classes"
+        let heavy = "expression has too many repetitions, alternatives or Unicode classes"
         #expect(reason(1) == nil && reason(countMax) != heavy && reason(countMax + 1) == heavy)
     }
 
