@@ -115,6 +115,8 @@ extension GroupCoordinator {
                     removeOffset(request.groupId, TopicPartition(topic.name, index), &result, moment)
                 }
             }
+            classic[request.groupId]?.history.recordDeletion(of: topic.name)
+            consumer[request.groupId]?.history.recordDeletion(of: topic.name)
             response.topics.append(done)
         }
         recordOffsets(request.groupId, "deleted", request.topics.map(\.partitions.count), by: client, moment)

@@ -106,6 +106,9 @@ package struct GroupHistory: Sendable {
     /// Records what the members have read, when the last of them leaves.
     mutating func recordEnd(of topics: Set<String>) { formerTopics = topics }
 
+    /// Records that somebody has deleted offsets of `topic`: the group is not meant to read it any more.
+    mutating func recordDeletion(of topic: String) { formerTopics.remove(topic) }
+
     /// Records that the group has members since before this coordinator loaded it.
     mutating func recordLoadedMembers(_ moment: Moment) { readingSince = readingSince ?? moment.wallClock }
 

@@ -79,6 +79,14 @@ def test_members_that_fail_at_the_first_record_leave_the_lag_behind(cluster):
     assert "members have gone" in martlet(cluster, "group", "explain", "broken").stderr
 
 
+def test_a_topic_whose_offsets_are_deleted_is_no_lag_any_more(cluster):
+    for topic in ("jobs", "mail"):
+        fill(cluster, topic, 1, 10)
+    martlet(cluster, "consume", "jobs", "mail", "-g", "former", "--from-beginning", "-e")
+    martlet(cluster, "group", "delete-offsets", "former", "jobs")
+    assert lag(cluster, "former")["lag"] == metrics(cluster, "former")["martlet_group_lag_records"] == 0
+
+
 def test_a_first_commit_does_not_raise_the_lag(cluster, stuck):
     stuck.commit(offsets=[TopicPartition("jobs", 0, 1)], asynchronous=False)
     assert lag(cluster, "stuck")["lag"] == metrics(cluster, "stuck")["martlet_group_lag_records"] == 121
