@@ -231,7 +231,9 @@ final class Connection: TransportHandler {
         trackHeartbeats(cachedHeartbeat.key)
         shard.release(frame.count)
         shard.counters.times.finishedAtOnce(.group, at: traffic.lastActive)
-        for index in response.indices { handedOverByteCount += response[index].count }
+        var byteCount = 0
+        for index in response.indices { byteCount += response[index].count }
+        handOver(byteCount)
         transport.send(response)
         return true
     }
@@ -390,7 +392,7 @@ final class Connection: TransportHandler {
             byteCount += count
         }
         responseByteCount -= byteCount
-        handedOverByteCount += byteCount
+        handOver(byteCount)
         if byteCount > 0 { transport.send(pieces(ofFirst: ready)) }
         // If the connection has closed, `release` has recorded the times of its requests.
         guard !isClosed else { return }
@@ -410,6 +412,12 @@ final class Connection: TransportHandler {
         resume()
     }
 
+    /// Counts the bytes of responses that the transport gets.
+    private func handOver(_ byteCount: Int) {
+        handedOverByteCount += byteCount
+        traffic.sent(byteCount, at: shard.loop.now)
+    }
+
     private func pieces(ofFirst count: Int) -> [Outgoing] {
         if count == 1, let only = responses[0] { return only.pieces }
         return responses[..<count].flatMap { $0?.pieces ?? [] }
@@ -423,7 +431,7 @@ final class Connection: TransportHandler {
     }
 
     func sent() {
-        traffic.sent(total: handedOverByteCount - transport.unsentCount, at: shard.loop.now)
+        traffic.advance(to: shard.loop.now)
         if !unsent.isEmpty {
             let sentByteCount = handedOverByteCount - transport.unsentCount
             let count = unsent.prefix { $0.end <= sentByteCount }.count

@@ -4,7 +4,8 @@ internal import Basics
 internal import Environment
 
 struct ConnectionTraffic {
-    private static let step = Duration.seconds(5)
+    /// In nanoseconds: a `Duration` has 128 bits, and each request passes here twice.
+    private static var step: Int64 { 5_000_000_000 }
 
     private struct Bytes {
         var received = 0
@@ -16,8 +17,6 @@ struct ConnectionTraffic {
     private var present = Bytes()
     /// Those of the step before the present one.
     private var former = Bytes()
-    /// All bytes that were sent.
-    private var sentCount = 0
 
     init(openedAt now: Instant) { (lastActive, stepBegin) = (now, now) }
 
@@ -26,25 +25,26 @@ struct ConnectionTraffic {
         present.received += count
     }
 
-    /// `total` has the bytes that were sent since the connection was opened.
-    mutating func sent(total: Int, at now: Instant) {
+    /// A response counts when the transport gets it.
+    mutating func sent(_ count: Int, at now: Instant) {
         advance(to: now)
-        present.sent += total - sentCount
-        sentCount = total
+        present.sent += count
     }
 
-    private mutating func advance(to now: Instant) {
+    /// The connection has carried bytes.
+    mutating func advance(to now: Instant) {
         lastActive = now
-        guard now - stepBegin >= ConnectionTraffic.step else { return }
-        former = now - stepBegin < ConnectionTraffic.step * 2 ? present : Bytes()
+        let time = now.nanoseconds - stepBegin.nanoseconds
+        guard time >= ConnectionTraffic.step else { return }
+        former = time < ConnectionTraffic.step * 2 ? present : Bytes()
         (present, stepBegin) = (Bytes(), now)
     }
 
     /// The bytes a second in the last five to ten seconds, or since the connection was opened.
     func rates(at now: Instant, openedAt: Instant) -> (received: Int, sent: Int) {
-        let time = now - stepBegin
+        let time = now.nanoseconds - stepBegin.nanoseconds
         guard time < ConnectionTraffic.step * 2 else { return (0, 0) }
-        let milliseconds = max(1000, min(now - openedAt, time + ConnectionTraffic.step).wholeMilliseconds)
+        let milliseconds = max(1000, min(now.nanoseconds - openedAt.nanoseconds, time + ConnectionTraffic.step) / 1_000_000)
         func rate(_ bytes: Int) -> Int { Int(Double(bytes) * 1000 / Double(milliseconds)) }
         return (rate(present.received + former.received), rate(present.sent + former.sent))
     }

@@ -7,7 +7,7 @@ import struct
 import pytest
 from admin_listener import SETTING, ask
 from conftest import free_port, until
-from confluent_kafka import Producer
+from confluent_kafka import Consumer, Producer, TopicPartition
 from raw_client import RawClient
 from test_console import browser, guarded, log_in, port, post, run, shop  # noqa: F401
 from test_quorum import cluster, live, make_node  # noqa: F401
@@ -169,8 +169,10 @@ def test_the_connections_of_nodes_stand_aside(shop):  # noqa: F811
     del clients, client
 
 
-def test_clients_and_their_connections_show_how_much_they_write(shop):  # noqa: F811
+def test_clients_and_their_connections_show_how_much_they_write_and_read(shop):  # noqa: F811
     producer = Producer({"bootstrap.servers": shop.address, "client.id": "till-writer", "linger.ms": 0})
+    consumer = Consumer({"bootstrap.servers": shop.address, "client.id": "till-reader", "group.id": "tills"})
+    consumer.assign([TopicPartition("orders", 0, 0)])
 
     def columns(screen):
         """The clients and columns with KiB or MiB a second. The requests and responses around the records are less."""
@@ -180,9 +182,12 @@ def test_clients_and_their_connections_show_how_much_they_write(shop):  # noqa: 
     def are_shown():
         producer.produce("orders", b"x" * 200_000, partition=0)
         producer.flush(30)
-        return columns("clients") == columns("clients?client=till-writer") == {("till-writer", "Writes")}
+        consumer.consume(1000, 0.2)
+        by_connection = columns("clients?client=till-writer") | columns("clients?client=till-reader")
+        return columns("clients") == by_connection == {("till-writer", "Writes"), ("till-reader", "Reads")}
 
-    until(are_shown, 60, "the producer writes")
+    until(are_shown, 60, "the producer writes and the consumer reads")
+    consumer.close()
 
 
 # Brokers

@@ -14,7 +14,7 @@ from data_files import crc32c
 
 # What one request may cost: instructions, system calls, bytes copied. Some 4 % above what it costs on a busy machine.
 BOUNDS = {"produce": (27_000, 5, 1_450), "fetch": (38_000, 6, 4_200), "heartbeat": (4_400, 2, 80)}
-PARTS = 8
+PARTS = 14
 ROUNDS = 25
 
 
