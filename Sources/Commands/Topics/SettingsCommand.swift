@@ -12,18 +12,20 @@ struct SettingsOwner: Sendable {
     let noun: String
     /// The argument for the name. Nil for the cluster, where --node selects a broker.
     let argument: String?
-    let table: KeyTable
+    /// A function, since each start of the program makes the commands, and few of them need the keys.
+    let keys: @Sendable () -> KeyTable
     /// An example configuration and its effect.
     let example: (setting: String, meaning: String)
 
     static let topic = SettingsOwner(
-        noun: "topic", argument: "TOPIC", table: .topic, example: ("retention.ms=1d", "keep records for a day"))
+        noun: "topic", argument: "TOPIC", keys: { .topic }, example: ("retention.ms=1d", "keep records for a day"))
     static let group = SettingsOwner(
-        noun: "group", argument: "GROUP", table: .group,
+        noun: "group", argument: "GROUP", keys: { .group },
         example: ("consumer.session.timeout.ms=10s", "detect failed members sooner"))
     static let cluster = SettingsOwner(
-        noun: "cluster", argument: nil, table: .broker, example: ("log.retention.ms=3d", "set the default of all topics"))
+        noun: "cluster", argument: nil, keys: { .broker }, example: ("log.retention.ms=3d", "set the default of all topics"))
 
+    private var table: KeyTable { keys() }
     private var usage: String { argument.map { $0 + " " } ?? "" }
     /// The name in the examples.
     private var sample: String { argument.map { $0 == "TOPIC" ? " logs" : " readers" } ?? "" }
