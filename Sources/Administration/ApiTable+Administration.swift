@@ -1,6 +1,7 @@
 // The APIs by which people and their tools look after a cluster, beside those of `Serving`.
 
 internal import Metadata
+internal import Monitoring
 package import Serving
 internal import Sharing
 internal import WireProtocol
@@ -12,18 +13,18 @@ extension ApiTable {
     private static let administration: [Api] = [
         Api(DescribeClientQuotasRequest.self, DescribeClientQuotasHandler.handle),
         Api(DescribeDelegationTokenRequest.self, DelegationTokensHandler.describe),
-        Api(DeleteRecordsRequest.self) { DeleteRecordsOperation($0, $1).start() },
+        Api(DeleteRecordsRequest.self, length: .long) { DeleteRecordsOperation($0, $1).start() },
         Api(DescribeAclsRequest.self, AclsHandler.describe),
         Api(DescribeUserScramCredentialsRequest.self, ScramUsersHandler.describe),
-        Api(DescribeConfigsRequest.self, DescribeConfigsHandler.handle),
+        Api(DescribeConfigsRequest.self, length: .long, DescribeConfigsHandler.handle),
         Api(AlterReplicaLogDirsRequest.self, AlterReplicaLogDirsHandler.handle),
-        Api(DescribeLogDirsRequest.self, DescribeLogDirsHandler.handle),
+        Api(DescribeLogDirsRequest.self, length: .long, DescribeLogDirsHandler.handle),
         Api(DescribeProducersRequest.self, DescribeProducersHandler.handle),
-        Api(DescribeClusterRequest.self, DescribeClusterHandler.handle),
+        Api(DescribeClusterRequest.self, kind: .metadata, DescribeClusterHandler.handle),
         Api(ListConfigResourcesRequest.self, ListConfigResourcesHandler.handle),
-        Api(DescribeTopicPartitionsRequest.self, DescribeTopicPartitionsHandler.handle),
+        Api(DescribeTopicPartitionsRequest.self, kind: .metadata, DescribeTopicPartitionsHandler.handle),
         Api(GetTelemetrySubscriptionsRequest.self, ClientMetricsHandler.subscribe),
-        Api(PushTelemetryRequest.self, ClientMetricsHandler.push),
+        Api(PushTelemetryRequest.self, length: .any, ClientMetricsHandler.push),
     ]
 
     /// The API of a request that a broker forwards to the active controller, but for what the broker itself decides.

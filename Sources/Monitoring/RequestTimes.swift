@@ -4,30 +4,10 @@
 // the disk makes a write wait, its length is their time.
 
 package import Basics
-package import WireProtocol
 
 /// Kinds of requests whose times belong together.
 package enum RequestKind: Int, CaseIterable, Sendable {
     case produce, fetch, replication, commit, group, metadata, administration, node
-
-    package init(_ key: ApiKey) {
-        switch key {
-        case .produce: self = .produce
-        case .fetch, .shareFetch: self = .fetch
-        case .offsetCommit, .txnOffsetCommit, .offsetFetch, .offsetDelete, .shareAcknowledge: self = .commit
-        case .joinGroup, .heartbeat, .leaveGroup, .syncGroup, .consumerGroupHeartbeat, .shareGroupHeartbeat: self = .group
-        case .metadata, .apiVersions, .findCoordinator, .listOffsets, .offsetForLeaderEpoch, .describeCluster,
-            .describeTopicPartitions, .initProducerId:
-            self = .metadata
-        case .vote, .beginQuorumEpoch, .endQuorumEpoch, .fetchSnapshot, .updateRaftVoter, .envelope, .brokerRegistration,
-            .brokerHeartbeat, .controllerRegistration, .allocateProducerIds, .assignReplicasToDirs, .alterPartition,
-            .writeTxnMarkers,
-            .initializeShareGroupState, .readShareGroupState, .writeShareGroupState, .deleteShareGroupState,
-            .readShareGroupStateSummary:
-            self = .node
-        default: self = .administration
-        }
-    }
 }
 
 /// The parts of the time of a request.

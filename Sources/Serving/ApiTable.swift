@@ -1,71 +1,18 @@
 // The APIs that a node serves, and the dispatch of requests to their handlers. ApiVersions, the names of metrics and
 // Docs/protocol-support.md follow from the same table.
 
-package import Authorization
-package import Bytes
+internal import Authorization
+internal import Bytes
 internal import Metadata
 internal import Monitoring
 package import WireProtocol
-
-extension ApiKey {
-    /// The longest request. The event loop decodes and handles a request at once, and others wait. So those that are made of names and
-    /// numbers are limited.
-    fileprivate var bytesMax: Int {
-        switch self {
-        // They carry records, or what members and clients write for each other.
-        case .produce, .joinGroup, .syncGroup, .envelope, .pushTelemetry: .max
-        case .fetch, .metadata, .listOffsets, .offsetFetch, .offsetCommit, .txnOffsetCommit, .offsetForLeaderEpoch, .deleteRecords,
-            .describeConfigs, .describeLogDirs, .shareFetch, .shareAcknowledge:
-            8 << 20
-        // Other nodes send them.
-        case .writeTxnMarkers, .initializeShareGroupState, .readShareGroupState, .writeShareGroupState, .deleteShareGroupState,
-            .readShareGroupStateSummary:
-            8 << 20
-        default: listeners.contains(.broker) ? 1 << 20 : 8 << 20
-        }
-    }
-
-    /// The most elements in all lists of a request together: topics, partitions, members. Controllers get the replicas of whole brokers.
-    fileprivate var elementsMax: Int { listeners.contains(.broker) ? 200_000 : .max }
-}
-
-/// An API with the versions that this broker serves.
-package struct Api: Sendable {
-    package let key: ApiKey
-    package let versions: ClosedRange<Int16>
-    /// The lowest version that ApiVersions announces. For Produce it is below `versions`: librdkafka compresses nothing unless
-    /// the broker announces version 0.
-    let announcedMin: Int16
-    fileprivate let bytesMax: Int
-    fileprivate let elementsMax: Int
-    fileprivate let handle: @Sendable (inout ByteReader, Call) throws(DecodeError) -> Void
-
-    /// `isForwarded`: a broker forwards the request, and the active controller checks the rights of the client. `usualForm` handles the most
-    /// frequent form of the request before it is decoded; for any other form it does nothing and returns false.
-    package init<Request: GuardedRequest>(
-        _ type: Request.Type, upTo latest: Int16? = nil, announcedMin: Int16? = nil, isForwarded: Bool = false,
-        usualForm: (@Sendable (ByteReader, Call) -> Bool)? = nil,
-        _ handler: @escaping @Sendable (Request, Call) -> Void
-    ) {
-        key = Request.apiKey
-        versions = Request.versions.lowerBound...(latest ?? Request.versions.upperBound)
-        self.announcedMin = announcedMin ?? Request.versions.lowerBound
-        (bytesMax, elementsMax) = (key.bytesMax, key.elementsMax)
-        handle = { (reader, call) throws(DecodeError) in
-            if let usualForm, usualForm(reader, call) { return }
-            let request = try Request(checking: &reader, version: call.version)
-            guard let access = call.access, !isForwarded || call.context.origin.kind == .controller else {
-                return handler(request, call)
-            }
-            call.restrict(request, to: access, handler)
-        }
-    }
-}
 
 package struct ApiTable: Sendable {
     /// All served APIs, sorted by key.
     let all: [Api]
     private let byNumber: [Api?]
+    /// Apart from the rows, which have references to count.
+    private let traitsByNumber: [Api.Traits]
 
     /// The APIs of clients' records, groups and transactions, those between nodes, and `others`.
     package init(adding others: [Api]) {
@@ -76,11 +23,18 @@ package struct ApiTable: Sendable {
             table[Int(api.key.rawValue)] = api
         }
         byNumber = table
+        traitsByNumber = table.map { $0?.traits ?? Api.Traits() }
     }
 
     package subscript(key: ApiKey) -> Api? {
         let number = Int(key.rawValue)
         return number < byNumber.count ? byNumber[number] : nil
+    }
+
+    /// An API that is not served has the defaults.
+    func traits(of key: ApiKey) -> Api.Traits {
+        let number = Int(key.rawValue)
+        return number < traitsByNumber.count ? traitsByNumber[number] : Api.Traits()
     }
 
     /// The APIs that listeners of `kind` serve.
@@ -113,52 +67,53 @@ package struct ApiTable: Sendable {
     }
 
     private static let own: [Api] = [
-        Api(ProduceRequest.self, announcedMin: 0, usualForm: ProduceOperation.startSingle, ProduceOperation.start),
-        Api(FetchRequest.self) { request, call in
+        // A producer sends the next batches before it has the response to the last ones.
+        Api(ProduceRequest.self, kind: .produce, beside: .sameApi, length: .any, announcedMin: 0, usualForm: ProduceOperation.startSingle, ProduceOperation.start),
+        Api(FetchRequest.self, kind: .fetch, beside: .sameApi, length: .long) { request, call in
             if call.context.origin.kind == .controller {
                 QuorumHandler.handle(request, call)
             } else {
                 FetchOperation.start(request, call)
             }
         },
-        Api(VoteRequest.self, QuorumHandler.handle),
-        Api(BeginQuorumEpochRequest.self, QuorumHandler.handle),
-        Api(EndQuorumEpochRequest.self, QuorumHandler.handle),
-        Api(FetchSnapshotRequest.self, QuorumHandler.handle),
-        Api(UpdateRaftVoterRequest.self, ControllerHandler.handle),
-        Api(EnvelopeRequest.self, ControllerHandler.handle),
-        Api(BrokerRegistrationRequest.self, ControllerHandler.handle),
-        Api(BrokerHeartbeatRequest.self, ControllerHandler.handleHeartbeat),
-        Api(ControllerRegistrationRequest.self, ControllerHandler.handle),
-        Api(AllocateProducerIdsRequest.self, ControllerHandler.handle),
-        Api(AssignReplicasToDirsRequest.self, ControllerHandler.handle),
-        Api(ListOffsetsRequest.self, ListOffsetsHandler.handle),
-        Api(MetadataRequest.self, MetadataHandler.handle),
-        Api(OffsetCommitRequest.self, OffsetCommitHandler.handle),
-        Api(OffsetFetchRequest.self, OffsetFetchHandler.handle),
-        Api(FindCoordinatorRequest.self, FindCoordinatorHandler.handle),
-        Api(JoinGroupRequest.self, JoinGroupHandler.handle),
-        Api(HeartbeatRequest.self, HeartbeatHandler.handle),
-        Api(LeaveGroupRequest.self, LeaveGroupHandler.handle),
-        Api(SyncGroupRequest.self, SyncGroupHandler.handle),
+        Api(VoteRequest.self, kind: .node, QuorumHandler.handle),
+        Api(BeginQuorumEpochRequest.self, kind: .node, QuorumHandler.handle),
+        Api(EndQuorumEpochRequest.self, kind: .node, QuorumHandler.handle),
+        Api(FetchSnapshotRequest.self, kind: .node, QuorumHandler.handle),
+        Api(UpdateRaftVoterRequest.self, kind: .node, beside: .nothing, ControllerHandler.handle),
+        Api(EnvelopeRequest.self, kind: .node, length: .any, ControllerHandler.handle),
+        Api(BrokerRegistrationRequest.self, kind: .node, ControllerHandler.handle),
+        Api(BrokerHeartbeatRequest.self, kind: .node, ControllerHandler.handleHeartbeat),
+        Api(ControllerRegistrationRequest.self, kind: .node, ControllerHandler.handle),
+        Api(AllocateProducerIdsRequest.self, kind: .node, ControllerHandler.handle),
+        Api(AssignReplicasToDirsRequest.self, kind: .node, ControllerHandler.handle),
+        Api(ListOffsetsRequest.self, kind: .metadata, length: .long, ListOffsetsHandler.handle),
+        Api(MetadataRequest.self, kind: .metadata, length: .long, MetadataHandler.handle),
+        Api(OffsetCommitRequest.self, kind: .commit, beside: .membership, length: .long, OffsetCommitHandler.handle),
+        Api(OffsetFetchRequest.self, kind: .commit, length: .long, OffsetFetchHandler.handle),
+        Api(FindCoordinatorRequest.self, kind: .metadata, FindCoordinatorHandler.handle),
+        Api(JoinGroupRequest.self, kind: .group, length: .any, JoinGroupHandler.handle),
+        Api(HeartbeatRequest.self, kind: .group, beside: .membership, HeartbeatHandler.handle),
+        Api(LeaveGroupRequest.self, kind: .group, LeaveGroupHandler.handle),
+        Api(SyncGroupRequest.self, kind: .group, length: .any, SyncGroupHandler.handle),
         Api(DescribeGroupsRequest.self, DescribeGroupsHandler.handle),
         Api(ListGroupsRequest.self, ListGroupsHandler.handle),
-        Api(OffsetDeleteRequest.self, OffsetDeleteHandler.handle),
-        Api(ApiVersionsRequest.self, ApiVersionsHandler.handle),
+        Api(OffsetDeleteRequest.self, kind: .commit, OffsetDeleteHandler.handle),
+        Api(ApiVersionsRequest.self, kind: .metadata, ApiVersionsHandler.handle),
         Api(SaslHandshakeRequest.self, LoginsHandler.handshake),
         Api(SaslAuthenticateRequest.self, LoginsHandler.authenticate),
-        Api(InitProducerIdRequest.self, upTo: InitProducerIdHandler.latestVersion, InitProducerIdHandler.handle),
-        Api(AddPartitionsToTxnRequest.self, AddPartitionsHandler.handle),
+        Api(InitProducerIdRequest.self, kind: .metadata, upTo: InitProducerIdHandler.latestVersion, InitProducerIdHandler.handle),
+        Api(AddPartitionsToTxnRequest.self, beside: .anything, AddPartitionsHandler.handle),
         Api(AddOffsetsToTxnRequest.self, AddOffsetsHandler.handle),
         Api(EndTxnRequest.self, EndTransactionHandler.handle),
-        Api(TxnOffsetCommitRequest.self, TransactionalOffsetsHandler.handle),
-        Api(WriteTxnMarkersRequest.self, WriteMarkersHandler.handle),
+        Api(TxnOffsetCommitRequest.self, kind: .commit, length: .long, TransactionalOffsetsHandler.handle),
+        Api(WriteTxnMarkersRequest.self, kind: .node, WriteMarkersHandler.handle),
         Api(ListTransactionsRequest.self, ListTransactionsHandler.handle),
         Api(DescribeTransactionsRequest.self, DescribeTransactionsHandler.handle),
-        Api(OffsetForLeaderEpochRequest.self, OffsetForLeaderEpochHandler.handle),
-        Api(ConsumerGroupHeartbeatRequest.self, ConsumerGroupHeartbeatHandler.handle),
+        Api(OffsetForLeaderEpochRequest.self, kind: .metadata, length: .long, OffsetForLeaderEpochHandler.handle),
+        Api(ConsumerGroupHeartbeatRequest.self, kind: .group, beside: .membership, ConsumerGroupHeartbeatHandler.handle),
         Api(ConsumerGroupDescribeRequest.self, ConsumerGroupDescribeHandler.handle),
-        Api(AlterPartitionRequest.self, ControllerHandler.handle),
+        Api(AlterPartitionRequest.self, kind: .node, ControllerHandler.handle),
     ]
 }
 

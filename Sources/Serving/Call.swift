@@ -59,6 +59,7 @@ package final class Call {
     let slot: UInt64
     /// What the times of the request count for.
     var kind: RequestKind
+    let concurrency: Api.Concurrency
     private let arrivedAt: Instant
     private let startedAt: Instant
     /// Since when the request waits for others.
@@ -81,7 +82,9 @@ package final class Call {
     ) {
         self.arrivedAt = arrivedAt
         self.startedAt = startedAt
-        kind = context.origin.kind == .controller ? .node : RequestKind(context.apiKey)
+        let traits = shard.server.apis.traits(of: context.apiKey)
+        kind = context.origin.kind == .controller ? .node : traits.kind
+        concurrency = traits.concurrency
         self.context = context
         self.shard = shard
         self.connection = connection

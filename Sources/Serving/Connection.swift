@@ -194,7 +194,7 @@ final class Connection: TransportHandler {
         }
         shard.hold(frame.count - countedPartialBytes)
         partial = .none
-        guard !requests.hasWaiting, mayBegin, requests.admits(frame) else {
+        guard !requests.hasWaiting, mayBegin, requests.admits(frame, shard.server) else {
             requests.append(frame, arrivedAt: traffic.lastActive)
             return adjustReading()
         }
@@ -266,7 +266,7 @@ final class Connection: TransportHandler {
             context: context, shard: shard, connection: self, slot: firstSlot + UInt64(responses.count),
             frameCount: frame.count, arrivedAt: arrivedAt, startedAt: startedAt)
         responses.append(nil)
-        requests.start(key)
+        requests.start(key, call.concurrency)
         shard.counters.bytesIn += frame.count
         trackHeartbeats(key)
         if heartbeatsInARow > 0 { heartbeat = (call.slot, frame) }
@@ -279,7 +279,7 @@ final class Connection: TransportHandler {
         guard !isResuming else { return }
         isResuming = true
         defer { isResuming = false }
-        while mayBegin, let next = requests.next() {
+        while mayBegin, let next = requests.next(shard.server) {
             startRequest(next.frame, arrivedAt: next.arrivedAt, startedAt: shard.loop.now)
         }
         admitPartial()
@@ -375,7 +375,7 @@ final class Connection: TransportHandler {
     func complete(_ call: Call, with pieces: [Outgoing]) {
         guard !isClosed, call.slot >= firstSlot, call.slot - firstSlot < responses.count else { return call.recordTimes() }
         if heartbeat?.slot == call.slot { heartbeat = nil }
-        requests.finish(call.context.apiKey)
+        requests.finish(call.concurrency)
         var byteCount = 0
         for piece in pieces { byteCount += piece.count }
         responses[Int(call.slot - firstSlot)] = Response(call: call, pieces: pieces, byteCount: byteCount)

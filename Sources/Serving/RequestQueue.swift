@@ -10,25 +10,15 @@ internal import WireProtocol
 
 /// The requests of one connection without a response.
 struct RequestQueue {
-    /// Which requests a request may be in flight together with.
-    enum Concurrency {
-        case exclusive
-        /// Requests of the same API.
-        case sameApi
-        /// Heartbeats and commits: the coordinator of a group handles them in the order in which they arrive.
-        case membership
-        /// All requests: nodes send these to each other, and none relies on an earlier one.
-        case unordered
-    }
-
     /// Waiting requests in the order in which they arrived; those before `head` have begun.
     private var frames: [(frame: ByteSlice, arrivedAt: Instant)] = []
     private var head = 0
     /// Bytes of the waiting requests.
     private(set) var waitingByteCount = 0
-    /// Ordered requests in flight. All have the concurrency of `key`, the API of the last one.
+    /// Ordered requests in flight. All have the same concurrency; `key` is the API of the last one.
     private var orderedCount = 0
     private var key: ApiKey?
+    private var concurrency = Api.Concurrency.nothing
     private var unorderedCount = 0
 
     var hasWaiting: Bool { head < frames.count }
@@ -42,8 +32,8 @@ struct RequestQueue {
     }
 
     /// Removes and returns the oldest waiting request; nil if there is none, or if it may not begin yet.
-    mutating func next() -> (frame: ByteSlice, arrivedAt: Instant)? {
-        guard hasWaiting, admits(frames[head].frame) else { return nil }
+    mutating func next(_ server: Server) -> (frame: ByteSlice, arrivedAt: Instant)? {
+        guard hasWaiting, admits(frames[head].frame, server) else { return nil }
         let (frame, arrivedAt) = frames[head]
         // The array must not keep the memory of requests that have begun.
         frames[head].frame = .empty
@@ -54,44 +44,28 @@ struct RequestQueue {
     }
 
     /// Whether the request in `frame` may begin now. A frame with an unknown API may: the connection closes at it.
-    func admits(_ frame: ByteSlice) -> Bool {
+    func admits(_ frame: ByteSlice, _ server: Server) -> Bool {
         guard orderedCount > 0, frame.count >= 2, let next = ApiKey(rawValue: frame.load(Int16.self, at: 0)) else { return true }
-        switch next.concurrency {
-        case .exclusive: return false
+        switch server.apis.traits(of: next).concurrency {
+        case .nothing: return false
         case .sameApi: return next == key
-        case .membership: return key?.concurrency == .membership
-        case .unordered: return true
+        case .membership: return concurrency == .membership
+        case .anything: return true
         }
     }
 
     /// A request of the API `started` is in flight from now on.
-    mutating func start(_ started: ApiKey) {
-        if started.concurrency == .unordered {
+    mutating func start(_ started: ApiKey, _ concurrency: Api.Concurrency) {
+        if concurrency == .anything {
             unorderedCount += 1
         } else {
             orderedCount += 1
-            key = started
+            (key, self.concurrency) = (started, concurrency)
         }
     }
 
-    /// A request of the API `finished` has its response.
-    mutating func finish(_ finished: ApiKey) {
-        if finished.concurrency == .unordered { unorderedCount -= 1 } else { orderedCount -= 1 }
-    }
-}
-
-extension ApiKey {
-    fileprivate var concurrency: RequestQueue.Concurrency {
-        switch self {
-        // A producer sends the next batches before it has the response to the last ones.
-        case .produce, .fetch: .sameApi
-        case .offsetCommit, .heartbeat, .consumerGroupHeartbeat: .membership
-        case .vote, .beginQuorumEpoch, .endQuorumEpoch, .fetchSnapshot, .envelope, .brokerRegistration, .brokerHeartbeat,
-            .controllerRegistration, .allocateProducerIds, .assignReplicasToDirs, .alterPartition, .writeTxnMarkers,
-            .addPartitionsToTxn, .initializeShareGroupState, .readShareGroupState, .writeShareGroupState, .deleteShareGroupState,
-            .readShareGroupStateSummary:
-            .unordered
-        default: .exclusive
-        }
+    /// A request has its response.
+    mutating func finish(_ concurrency: Api.Concurrency) {
+        if concurrency == .anything { unorderedCount -= 1 } else { orderedCount -= 1 }
     }
 }

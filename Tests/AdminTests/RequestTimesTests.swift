@@ -1,7 +1,9 @@
 // Times of requests, as an event loop counts them.
 
+import Administration
 import Basics
 import Monitoring
+import Serving
 import Testing
 import WireProtocol
 
@@ -9,12 +11,13 @@ import WireProtocol
     private let start = Instant(nanoseconds: 1_000)
 
     @Test func `requests of all kinds of groups, and those of other brokers, count together`() {
-        #expect(RequestKind(.shareGroupHeartbeat) == .group && RequestKind(.txnOffsetCommit) == .commit)
+        func kind(_ key: ApiKey) -> RequestKind? { ApiTable.complete[key]?.traits.kind }
+        #expect(kind(.shareGroupHeartbeat) == .group && kind(.txnOffsetCommit) == .commit)
         let nodes: [ApiKey] = [
             .writeTxnMarkers, .initializeShareGroupState, .readShareGroupState, .writeShareGroupState, .deleteShareGroupState,
             .readShareGroupStateSummary,
         ]
-        #expect(nodes.allSatisfy { RequestKind($0) == .node })
+        #expect(nodes.allSatisfy { kind($0) == .node })
     }
 
     @Test func `a request of a short turn took no time`() {
