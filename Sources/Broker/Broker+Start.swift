@@ -80,22 +80,23 @@ extension Broker {
         }
         let loop = node.controllerLoop
         let driver = makeMetadataDriver(for: metadata)
-        let link = ControllerClient(driver: driver, peers: driver.peers, random: node.environment.random)
+        let controllerClient = ControllerClient(driver: driver, peers: driver.peers, random: node.environment.random)
         let lifecycle = NodeLifecycle(
-            link: link, loop: loop, node: node.configuration, description: makeRegistrationInfo(endpoints), logger: node.logger)
+            controllerClient: controllerClient, loop: loop, node: node.configuration, description: makeRegistrationInfo(endpoints),
+            logger: node.logger)
         lifecycle.onEpoch = { [node] epoch in node.withState { $0.brokerEpoch = epoch } }
         lifecycle.onSession = { [node] end in node.withState { $0.sessionEnd = end } }
         lifecycle.replicaLimit = { [replicas] in replicas.local.limit }
         node.withState { state in
             state.metadata = Confined(driver, to: loop)
-            state.controllerClient = Confined(link, to: loop)
+            state.controllerClient = Confined(controllerClient, to: loop)
         }
         withState { state in
             state.lifecycle = Confined(lifecycle, to: loop)
-            state.membership = Confined(QuorumMembership(driver: driver, link: link), to: loop)
+            state.membership = Confined(QuorumMembership(driver: driver, controllerClient: controllerClient), to: loop)
             state.survey = Confined(ReleaseSurvey(node, driver: driver), to: loop)
         }
-        replicas.connect(link)
+        replicas.connect(controllerClient)
         lifecycle.start { result in
             switch result {
             case .success(let epoch): self.startServing(epoch, completion)

@@ -54,12 +54,12 @@ extension Broker {
     }
 
     private func close(_ completion: @escaping @Sendable (StartFailure?) -> Void) {
-        guard let driver = node.metadata?.value, let link = node.controllerClient?.value else {
+        guard let driver = node.metadata?.value, let controllerClient = node.controllerClient?.value else {
             return completion(nil)
         }
         leaveQuorum(driver) {
             driver.stopBackground()
-            link.close()
+            controllerClient.close()
             self.replicas.close()
             driver.peers.close()
             self.closeLogs(Confined(driver, to: self.node.controllerLoop), completion)

@@ -64,7 +64,7 @@ final class NodeLifecycle {
     private static let shutdownRetryDelay: Duration = .milliseconds(50)
 
     private let loop: any EventLoop
-    private let link: ControllerClient
+    private let controllerClient: ControllerClient
     private let node: NodeConfiguration
     private let description: RegistrationInfo
     private let logger: Logger
@@ -90,8 +90,11 @@ final class NodeLifecycle {
     var replicaLimit: () -> Int? = { nil }
     private var lastRegistrationError: String?
 
-    init(link: ControllerClient, loop: any EventLoop, node: NodeConfiguration, description: RegistrationInfo, logger: Logger) {
-        self.link = link
+    init(
+        controllerClient: ControllerClient, loop: any EventLoop, node: NodeConfiguration, description: RegistrationInfo,
+        logger: Logger
+    ) {
+        self.controllerClient = controllerClient
         self.loop = loop
         self.node = node
         self.description = description
@@ -131,7 +134,7 @@ final class NodeLifecycle {
             $0.listeners = description.controllerEndpoints
             $0.features = SupportedFeatures.registered()
         }
-        link.send(request, deadline: loop.now + .seconds(60)) { result in
+        controllerClient.send(request, deadline: loop.now + .seconds(60)) { result in
             guard !self.isStopping else { return }
             switch result {
             case .success(let response) where !response.errorCode.isError: return
@@ -156,7 +159,7 @@ final class NodeLifecycle {
             $0.previousBrokerEpoch = description.previousEpoch
             $0.features = SupportedFeatures.registered()
         }
-        link.send(request, deadline: max(startDeadline, loop.now + .seconds(1))) { result in
+        controllerClient.send(request, deadline: max(startDeadline, loop.now + .seconds(1))) { result in
             if case .registering = self.state { self.handleRegistrationResponse(result) }
         }
     }
@@ -176,7 +179,7 @@ final class NodeLifecycle {
             fail(
                 .refused(
                     "no controller responded to the registration within initial.broker.registration.timeout.ms"
-                        + (link.unavailableReason.map { ": \($0)" } ?? "")))
+                        + (controllerClient.unavailableReason.map { ": \($0)" } ?? "")))
         case .success, .failure:
             logRegistrationError(result)
             _ = loop.schedule(at: loop.now + NodeLifecycle.registrationRetryDelay) {
@@ -256,7 +259,7 @@ final class NodeLifecycle {
         let interval = Duration.milliseconds(node.int("broker.heartbeat.interval.ms"))
         let sent = loop.now
         let request = heartbeat(registration.epoch, wantsShutdown: false)
-        link.send(request, deadline: sent + sessionTimeout) { result in
+        controllerClient.send(request, deadline: sent + sessionTimeout) { result in
             guard case .registered(let registration) = self.state, case .inFlight(let isNextDue) = registration.heartbeat else {
                 return
             }
@@ -285,7 +288,7 @@ final class NodeLifecycle {
         let timer = loop.schedule(at: instant) {
             guard case .registered(let registration) = self.state else { return }
             self.setHeartbeat(.idle)
-            if !registration.isFenced, self.link.hasUnfenced(self.description.id) {
+            if !registration.isFenced, self.controllerClient.hasUnfenced(self.description.id) {
                 self.onSession(self.loop.now + self.ownSession(interval))
                 self.scheduleHeartbeat(at: self.loop.now + interval, every: interval)
             } else {
@@ -350,7 +353,7 @@ final class NodeLifecycle {
 
     private func requestShutdown(_ epoch: Int64, until deadline: Instant, _ completion: @escaping () -> Void) {
         let requestDeadline = min(deadline, loop.now + NodeLifecycle.shutdownRequestTimeout)
-        link.send(heartbeat(epoch, wantsShutdown: true), deadline: requestDeadline) { result in
+        controllerClient.send(heartbeat(epoch, wantsShutdown: true), deadline: requestDeadline) { result in
             switch result {
             case .success(let response) where !response.errorCode.isError && !response.shouldShutDown:
                 // Other brokers have not applied the new leaders yet.

@@ -13,6 +13,8 @@
 //     support  works; pointless (Martlet has nothing that the key could tune); later (not supported, only sizes or tunes);
 //              refused (not supported, and ignoring it would weaken security or durability)
 
+internal import Basics
+
 /// A configuration key.
 package struct ConfigurationKey: Sendable {
     package enum Kind: String, Sendable {
@@ -153,23 +155,6 @@ package struct KeyTable: Sendable {
     package static let topic = KeyTable(topicKeys)
     package static let group = KeyTable(groupKeys)
     package static let clientMetrics = KeyTable(clientMetricsKeys)
-}
-
-/// Returns the number of insertions, deletions and substitutions between two names, or `limit + 1` if it is higher.
-func editDistance(_ left: String, _ right: String, limit: Int) -> Int {
-    let a = Array(left.utf8)
-    let b = Array(right.utf8)
-    guard abs(a.count - b.count) <= limit else { return limit + 1 }
-    var previous = Array(0...b.count)
-    for (i, x) in a.enumerated() {
-        var current = [i + 1]
-        current.reserveCapacity(b.count + 1)
-        for (j, y) in b.enumerated() {
-            current.append(min(previous[j] + (x == y ? 0 : 1), previous[j + 1] + 1, current[j] + 1))
-        }
-        previous = current
-    }
-    return min(previous[b.count], limit + 1)
 }
 
 /// Returns `text` without white space at both ends, including the special spaces of editors and web pages.

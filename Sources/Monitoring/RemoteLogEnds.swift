@@ -37,11 +37,11 @@ enum RemoteLogEnds {
                 Edge.allCases.map { (SocketAddress(host: endpoint.host, port: endpoint.port), $0, request(partitions, $0)) }
             } ?? []
         }
-        guard !requests.isEmpty, let link = replicas.node.controllerClient else { return completion([:]) }
+        guard !requests.isEmpty, let controllerClient = replicas.node.controllerClient else { return completion([:]) }
         let collected = ResultCollector<(edge: Edge, offsets: [TopicPartition: Offset])>(count: requests.count)
-        link.confinement.post {
+        controllerClient.confinement.post {
             for (index, (address, edge, request)) in requests.enumerated() {
-                link.value.peers.send(request, to: address, .replicas, timeout: timeout) { result in
+                controllerClient.value.peers.send(request, to: address, .replicas, timeout: timeout) { result in
                     guard let all = collected.set((edge, offsets(try? result.get())), at: index) else { return }
                     completion(bounds(all))
                 }

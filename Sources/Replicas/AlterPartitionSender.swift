@@ -19,7 +19,7 @@ final class AlterPartitionSender {
         var proposal: InSyncProposal
     }
 
-    private let link: ControllerClient
+    private let controllerClient: ControllerClient
     private let loop: any EventLoop
     private let service: ReplicaService
     private var waiting: [Change] = []
@@ -27,8 +27,8 @@ final class AlterPartitionSender {
     private var isClosed = false
     private var backoff = Backoff()
 
-    init(link: ControllerClient, loop: any EventLoop, service: ReplicaService) {
-        self.link = link
+    init(controllerClient: ControllerClient, loop: any EventLoop, service: ReplicaService) {
+        self.controllerClient = controllerClient
         self.loop = loop
         self.service = service
     }
@@ -55,7 +55,7 @@ final class AlterPartitionSender {
         isRequestInFlight = true
         let changes = Array(waiting.prefix(AlterPartitionSender.requestMax))
         waiting.removeFirst(changes.count)
-        link.send(request(changes), deadline: loop.now + AlterPartitionSender.requestTimeout) {
+        controllerClient.send(request(changes), deadline: loop.now + AlterPartitionSender.requestTimeout) {
             self.handleResponse(changes, try? $0.get())
         }
     }

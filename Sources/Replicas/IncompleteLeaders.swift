@@ -21,15 +21,15 @@ final class IncompleteLeaders {
 
     private let service: ReplicaService
     private let loop: any EventLoop
-    private let link: ControllerClient
+    private let controllerClient: ControllerClient
     private let peers: NodePeers
     private var since: [TopicPartition: Instant] = [:]
     private var isChecking = false
 
-    init(service: ReplicaService, loop: any EventLoop, link: ControllerClient, peers: NodePeers) {
+    init(service: ReplicaService, loop: any EventLoop, controllerClient: ControllerClient, peers: NodePeers) {
         self.service = service
         self.loop = loop
-        self.link = link
+        self.controllerClient = controllerClient
         self.peers = peers
     }
 
@@ -151,7 +151,7 @@ final class IncompleteLeaders {
                 }
             ]
         }
-        link.send(request, deadline: loop.now + IncompleteLeaders.requestTimeout) { result in
+        controllerClient.send(request, deadline: loop.now + IncompleteLeaders.requestTimeout) { result in
             guard let data = (try? result.get())?.topics.first?.partitions.first, !data.errorCode.isError else { return }
             self.service.node.logger.warning(
                 "log", "another replica has the missing records and becomes leader",

@@ -70,7 +70,7 @@ extension ReplicaService {
     /// Sends the log directories of `found`. `completion` runs inside the controller's loop, with whether the controller has
     /// accepted all.
     func sendFolderAssignments(_ found: [LocalReplicas.ReplicaDirectory], _ completion: @escaping (Bool) -> Void) {
-        guard let link = node.controllerClient?.value else { return completion(false) }
+        guard let controllerClient = node.controllerClient?.value else { return completion(false) }
         let (id, epoch) = (node.nodeId, node.brokerEpoch)
         let request = AssignReplicasToDirsRequest {
             $0.brokerId = id.rawValue
@@ -91,7 +91,7 @@ extension ReplicaService {
                     })
             }
         }
-        link.send(request, deadline: node.controllerLoop.now + .seconds(30)) { result in
+        controllerClient.send(request, deadline: node.controllerLoop.now + .seconds(30)) { result in
             guard case .success(let response) = result, !response.errorCode.isError else {
                 self.node.logger.error(
                     "broker", "cannot report the log directories of replicas to the controller; trying again later",

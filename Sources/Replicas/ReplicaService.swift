@@ -65,8 +65,8 @@ package final class ReplicaService: Sendable {
     /// Starts the parts that send requests to the controller. Inside its loop.
     package func connect(_ controller: ControllerClient) {
         let loop = node.controllerLoop
-        let alterPartitionSender = Confined(AlterPartitionSender(link: controller, loop: loop, service: self), to: loop)
-        let incomplete = IncompleteLeaders(service: self, loop: loop, link: controller, peers: controller.peers)
+        let alterPartitionSender = Confined(AlterPartitionSender(controllerClient: controller, loop: loop, service: self), to: loop)
+        let incomplete = IncompleteLeaders(service: self, loop: loop, controllerClient: controller, peers: controller.peers)
         let (incompleteLeaders, moves) = (
             Confined(incomplete, to: loop), Confined(FolderMoves(service: self, loop: loop), to: loop)
         )

@@ -68,7 +68,9 @@ package struct ApiTable: Sendable {
 
     private static let own: [Api] = [
         // A producer sends the next batches before it has the response to the last ones.
-        Api(ProduceRequest.self, kind: .produce, beside: .sameApi, length: .any, announcedMin: 0, usualForm: ProduceOperation.startSingle, ProduceOperation.start),
+        Api(
+            ProduceRequest.self, kind: .produce, beside: .sameApi, length: .any, announcedMin: 0,
+            usualForm: ProduceOperation.startSingle, ProduceOperation.start),
         Api(FetchRequest.self, kind: .fetch, beside: .sameApi, length: .long) { request, call in
             if call.context.origin.kind == .controller {
                 QuorumHandler.handle(request, call)

@@ -144,8 +144,11 @@ package final class Call {
 
     private func completed<Response: ResponseMessage>(_ response: Response) -> Response {
         guard let responseCompletion else { return response }
+        guard let completion = responseCompletion as? ResponseCompletion<Response> else {
+            preconditionFailure("the response to \(context.apiKey) has another type, and would lack what was refused")
+        }
         var response = response
-        (responseCompletion as? ResponseCompletion<Response>)?.complete(&response)
+        completion.complete(&response)
         return response
     }
 

@@ -88,8 +88,8 @@ package struct Transaction: Hashable, Sendable {
 
     /// Returns the state after InitProducerId: the producer has the next epoch or, after the last one, the new id `freshId`.
     /// `expected` is the epoch in the request; nil for a new process, after which no older process can repeat its request.
-    func initialized(timeoutMs: Int32, expected: Int16?, freshId: Int64?, _ moment: Timestamp) -> Transaction {
-        var next = changed(to: .empty, moment)
+    func initialized(timeoutMs: Int32, expected: Int16?, freshId: Int64?, _ time: Timestamp) -> Transaction {
+        var next = changed(to: .empty, time)
         next.timeoutMs = timeoutMs
         next.partitions = []
         next.startMs = -1
@@ -106,9 +106,9 @@ package struct Transaction: Hashable, Sendable {
     }
 
     /// Returns the state with these partitions, too. The first ones begin the transaction.
-    func adding(_ added: Set<TopicPartition>, clientVersion: Int16, _ moment: Timestamp) -> Transaction {
-        var next = changed(to: .ongoing, moment)
-        if state.hasNoTransaction { next.startMs = moment.milliseconds }
+    func adding(_ added: Set<TopicPartition>, clientVersion: Int16, _ time: Timestamp) -> Transaction {
+        var next = changed(to: .ongoing, time)
+        if state.hasNoTransaction { next.startMs = time.milliseconds }
         next.partitions.formUnion(added)
         next.clientVersion = clientVersion
         return next
@@ -116,13 +116,13 @@ package struct Transaction: Hashable, Sendable {
 
     /// Returns the state after the decision to commit or abort. `freshId` is the producer id of the next transaction, if this one
     /// has no epochs left.
-    func ending(isCommitted: Bool, clientVersion: Int16, freshId: Int64?, _ moment: Timestamp) -> Transaction {
-        var next = changed(to: isCommitted ? .prepareCommit : .prepareAbort, moment)
+    func ending(isCommitted: Bool, clientVersion: Int16, freshId: Int64?, _ time: Timestamp) -> Transaction {
+        var next = changed(to: isCommitted ? .prepareCommit : .prepareAbort, time)
         if clientVersion >= 2 {
             next.lastEpoch = epoch
             if epoch < .max { next.epoch = epoch + 1 }
         }
-        if state.hasNoTransaction { next.startMs = moment.milliseconds }
+        if state.hasNoTransaction { next.startMs = time.milliseconds }
         next.nextProducerId = freshId ?? -1
         next.clientVersion = clientVersion
         return next
@@ -130,28 +130,28 @@ package struct Transaction: Hashable, Sendable {
 
     /// Returns the state after the coordinator has aborted the transaction by itself: its producer is late, or has a successor.
     /// The epoch of the markers fences that producer.
-    func fenced(serverVersion: Int16, freshId: Int64?, _ moment: Timestamp) -> Transaction {
-        guard serverVersion < 2 else { return ending(isCommitted: false, clientVersion: serverVersion, freshId: freshId, moment) }
-        var next = ending(isCommitted: false, clientVersion: 0, freshId: nil, moment)
+    func fenced(serverVersion: Int16, freshId: Int64?, _ time: Timestamp) -> Transaction {
+        guard serverVersion < 2 else { return ending(isCommitted: false, clientVersion: serverVersion, freshId: freshId, time) }
+        var next = ending(isCommitted: false, clientVersion: 0, freshId: nil, time)
         if epoch < .max { next.epoch = epoch + 1 }
         next.lastEpoch = -1
         return next
     }
 
     /// Returns the state when all partitions have their markers.
-    func ended(_ moment: Timestamp) -> Transaction {
-        var next = changed(to: state == .prepareCommit ? .completeCommit : .completeAbort, moment)
+    func ended(_ time: Timestamp) -> Transaction {
+        var next = changed(to: state == .prepareCommit ? .completeCommit : .completeAbort, time)
         next.partitions = []
         if clientVersion >= 2, nextProducerId >= 0 { (next.producerId, next.epoch) = (nextProducerId, 0) }
         next.nextProducerId = -1
         return next
     }
 
-    private func changed(to state: TransactionState, _ moment: Timestamp) -> Transaction {
+    private func changed(to state: TransactionState, _ time: Timestamp) -> Transaction {
         var next = self
         next.state = state
         next.previousProducerId = producerId
-        next.changedMs = moment.milliseconds
+        next.changedMs = time.milliseconds
         return next
     }
 }

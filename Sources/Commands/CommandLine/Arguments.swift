@@ -158,21 +158,8 @@ package struct Arguments: Sendable {
 
 /// Returns the most similar of the known words, if there is a similar one.
 func closest(to word: String, _ known: [String]) -> String? {
-    func distance(_ left: String, _ right: String) -> Int {
-        let a = Array(left.utf8)
-        let b = Array(right.utf8)
-        var previous = Array(0...b.count)
-        for (i, x) in a.enumerated() {
-            var current = [i + 1]
-            for (j, y) in b.enumerated() {
-                current.append(min(previous[j] + (x == y ? 0 : 1), previous[j + 1] + 1, current[j] + 1))
-            }
-            previous = current
-        }
-        return previous[b.count]
-    }
     let limit = max(2, word.utf8.count / 3)
-    let scored = known.filter { $0.utf8.count > 2 }.map { (distance: distance(word, $0), word: $0) }
+    let scored = known.filter { $0.utf8.count > 2 }.map { (distance: editDistance(word, $0, limit: limit), word: $0) }
     guard let best = scored.min(by: { $0.distance < $1.distance }), best.distance <= limit else { return nil }
     return best.word
 }

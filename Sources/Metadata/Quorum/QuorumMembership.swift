@@ -15,15 +15,15 @@ package final class QuorumMembership {
     private static let retryDelay: Duration = .seconds(2)
 
     private let driver: MetadataDriver
-    private let link: ControllerClient
+    private let controllerClient: ControllerClient
     private let loop: any EventLoop
     private var isRequestInFlight = false
     /// The leader has an older release, which responds only when the change is committed.
     private var waitsForCommit = false
 
-    package init(driver: MetadataDriver, link: ControllerClient) {
+    package init(driver: MetadataDriver, controllerClient: ControllerClient) {
         self.driver = driver
-        self.link = link
+        self.controllerClient = controllerClient
         loop = driver.loop
     }
 
@@ -42,7 +42,7 @@ package final class QuorumMembership {
 
     private func send(_ request: some ControllerRequest) {
         isRequestInFlight = true
-        link.send(request, deadline: loop.now + .seconds(10)) { result in
+        controllerClient.send(request, deadline: loop.now + .seconds(10)) { result in
             if case .failure(.unsupported) = result { self.waitsForCommit = true }
             // The voters in the log show whether the change has succeeded.
             _ = self.loop.schedule(at: self.loop.now + QuorumMembership.retryDelay) {

@@ -12,8 +12,8 @@ extension NodeContext {
     ) {
         let completion = Confined(completion, to: loop)
         controllerLoop.post {
-            guard let link = self.controllerClient?.value else { return loop.post { completion.value(.failure(.stopped)) } }
-            link.send(request, of: client, deadline: self.controllerLoop.now + timeout) { result in
+            guard let sender = self.controllerClient?.value else { return loop.post { completion.value(.failure(.stopped)) } }
+            sender.send(request, of: client, deadline: self.controllerLoop.now + timeout) { result in
                 loop.post { completion.value(result) }
             }
         }

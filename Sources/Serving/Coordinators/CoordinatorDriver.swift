@@ -188,7 +188,7 @@ final class CoordinatorDriver<Core: CoordinatorCore> {
 
     /// Reads the next piece of the log on the pool, and continues in this loop.
     private func load(_ loader: CoordinatorLoader<Core.Record>, into context: CoordinatorContext) {
-        let here = Confined((self, context), to: loop)
+        let here = Confined((driver: self, context: context), to: loop)
         let logger = replicas.node.logger
         replicas.node.environment.pool.run { [loop] in
             var loader = loader
@@ -199,7 +199,7 @@ final class CoordinatorDriver<Core: CoordinatorCore> {
                 piece = .failure(error)
             }
             let rest = loader
-            loop.post { here.value.0.loaded(piece, rest, into: here.value.1) }
+            loop.post { here.value.driver.loaded(piece, rest, into: here.value.context) }
         }
     }
 
@@ -224,11 +224,11 @@ final class CoordinatorDriver<Core: CoordinatorCore> {
     /// Activates the coordinator when the records that it has read are committed.
     private func waitForCommit(of end: Offset, _ context: CoordinatorContext) {
         guard !context.isUnloaded else { return }
-        let here = Confined((self, context), to: loop)
+        let here = Confined((driver: self, context: context), to: loop)
         let isWaiting =
             end > context.replica.log.startOffset
             && context.replica.watch(above: Offset(end.rawValue - 1)) { [loop] in
-                loop.post { here.value.0.waitForCommit(of: end, here.value.1) }
+                loop.post { here.value.driver.waitForCommit(of: end, here.value.context) }
             } != nil
         guard !isWaiting else { return }
         sendReplies(context.coordinator.loaded(moment), of: context)
@@ -307,11 +307,11 @@ final class CoordinatorDriver<Core: CoordinatorCore> {
         let batch = context.batches.removeFirst()
         context.batchInFlight = batch.number
         unwritten[context.partition, default: 0] += 1
-        let here = Confined((self, context), to: loop)
+        let here = Confined((driver: self, context: context), to: loop)
         let number = batch.number
         context.replica.append(
             AppendRequest(encoded(batch), acks: -1, from: batch.kind.origin) { [loop] progress in
-                loop.post { here.value.0.handleProgress(progress, number, here.value.1) }
+                loop.post { here.value.driver.handleProgress(progress, number, here.value.context) }
             }, on: loop)
     }
 

@@ -72,7 +72,7 @@ extension Shard {
     package func statePartition(of key: SharePartitionKey) -> Int32? { coordinatorPartition(of: key.description, .shares) }
 
     /// Runs `decide` on the coordinator of a state.
-    package func decideState(
+    package func askStateCoordinator(
         _ key: SharePartitionKey,
         _ decide: @escaping @Sendable (inout ShareStateCoordinator, ReplyToken, Moment) -> ShareStateResult,
         then: @escaping (Result<ShareStateReply, CoordinatorError>) -> Void
@@ -82,7 +82,7 @@ extension Shard {
     }
 
     /// Runs `decide` on the coordinator of a group.
-    package func decideGroup(
+    package func askGroupCoordinator(
         _ groupId: String, _ decide: @escaping @Sendable (inout GroupCoordinator, ReplyToken, Moment) -> GroupResult,
         then: @escaping (Result<GroupReply, CoordinatorError>) -> Void
     ) {

@@ -57,7 +57,7 @@ enum AlterShareOffsetsHandler {
         _ groupId: String, _ starts: [Uuid: [Int32: Int64?]], _ call: Call, isLastTry: Bool,
         then: @escaping (ErrorCode, [SharePartitionKey: ErrorCode]) -> Void
     ) {
-        call.shard.decideGroup(groupId) { core, token, moment in
+        call.shard.askGroupCoordinator(groupId) { core, token, moment in
             core.alterShareOffsets(groupId, starts, token, moment)
         } then: { outcome in
             switch outcome {
@@ -111,7 +111,7 @@ enum DeleteShareOffsetsHandler {
         call.waitsForOthers()
         let groupId = request.groupId
         let ids = Set(request.topics.compactMap { call.shard.view.topic($0.topicName)?.id })
-        call.shard.decideGroup(groupId) { core, token, moment in
+        call.shard.askGroupCoordinator(groupId) { core, token, moment in
             core.beginShareDeletion(groupId, ids, token, moment)
         } then: { outcome in
             switch outcome {
@@ -160,7 +160,7 @@ extension Shard {
         var remaining = partitions.values.reduce(0) { $0 + $1.count }
         let finish = { [self] in
             let (all, done) = (Set(codes.keys), Set(codes.filter { !$0.value.isError }.keys))
-            decideGroup(groupId) { core, token, moment in
+            askGroupCoordinator(groupId) { core, token, moment in
                 core.endShareDeletion(groupId, all, done: done, token, moment)
             } then: { _ in
                 then(codes)

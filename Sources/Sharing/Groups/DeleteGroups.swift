@@ -21,7 +21,7 @@ enum DeleteGroupsHandler {
     }
 
     private static func delete(_ groupId: String, _ call: Call, isLastTry: Bool = false, then add: @escaping (Result) -> Void) {
-        call.shard.decideGroup(groupId) { core, token, moment in
+        call.shard.askGroupCoordinator(groupId) { core, token, moment in
             core.deleteGroup(groupId, token, moment)
         } then: { outcome in
             switch outcome {

@@ -26,7 +26,7 @@ enum DescribeShareOffsetsHandler {
             if let topics = asked.topics {
                 return describe(asked.groupId, topics.map { ($0.topicName, $0.partitions) }, call, then: add)
             }
-            call.shard.decideGroup(asked.groupId) { core, token, _ in
+            call.shard.askGroupCoordinator(asked.groupId) { core, token, _ in
                 core.sharePartitions(of: asked.groupId, token)
             } then: { outcome in
                 switch outcome {

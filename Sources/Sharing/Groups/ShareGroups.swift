@@ -62,7 +62,7 @@ extension Shard {
                 atMostEvery: .seconds(10))
         }
         let done = codes.keys.filter { codes[$0] == ErrorCode.none }.byTopic
-        decideGroup(initialization.groupId) { core, token, moment in
+        askGroupCoordinator(initialization.groupId) { core, token, moment in
             core.endShareInitialization(initialization, done: done, former: former, token, moment)
         } then: { outcome in
             switch outcome {
@@ -87,7 +87,7 @@ enum ShareGroupHeartbeatHandler {
             return fail(error.code, call, error.text)
         }
         let client = call.groupClient()
-        call.shard.decideGroup(request.groupId) { core, token, moment in
+        call.shard.askGroupCoordinator(request.groupId) { core, token, moment in
             core.shareGroupHeartbeat(request, client, token, moment)
         } then: { outcome in
             switch outcome {
@@ -120,7 +120,7 @@ enum ShareGroupDescribeHandler {
         } request: { index, add in
             let groupId = request.groupIds[index]
             guard isServed else { return add(failed(groupId, .unsupportedVersion)) }
-            call.shard.decideGroup(groupId) { core, token, moment in
+            call.shard.askGroupCoordinator(groupId) { core, token, moment in
                 core.describeShareGroup(groupId, token, moment)
             } then: { outcome in
                 switch outcome {

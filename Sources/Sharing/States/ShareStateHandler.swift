@@ -12,7 +12,7 @@ internal import WireProtocol
 enum ShareStateHandler {
     static func handle<Request: ShareStateRequest>(_ request: Request, _ call: Call) {
         call.waitsForOthers()
-        call.shard.decide(request) { call.answer($0) }
+        call.shard.askOwnCoordinators(request) { call.answer($0) }
     }
 }
 
@@ -30,8 +30,8 @@ extension Shard {
         return leader == NodeId.none ? nil : leader
     }
 
-    /// Lets the coordinators of this node decide a request. Other coordinators' partitions get NOT_COORDINATOR.
-    func decide<Request: ShareStateRequest>(_ request: Request, then completion: @escaping (Request.Response) -> Void) {
+    /// Asks the coordinators of this node. Other coordinators' partitions get NOT_COORDINATOR.
+    func askOwnCoordinators<Request: ShareStateRequest>(_ request: Request, then completion: @escaping (Request.Response) -> Void) {
         let count = request.topics.reduce(0) { $0 + $1.partitions.count }
         guard !request.groupId.isEmpty, count > 0, !request.topics.contains(where: \.partitions.isEmpty) else {
             return completion(Request.Response())
@@ -41,7 +41,7 @@ extension Shard {
         for (first, topic) in request.topics.enumerated() {
             for (second, question) in topic.partitions.enumerated() {
                 let key = SharePartitionKey(groupId: request.groupId, topicId: topic.topicId, partition: question.partition)
-                decide(question, key) {
+                ask(question, about: key) {
                     replies[first][second] = $0
                     remaining -= 1
                     if remaining == 0 { completion(Request.Response(request.topics, replies)) }
@@ -50,14 +50,14 @@ extension Shard {
         }
     }
 
-    private func decide(
-        _ question: some ShareStateQuestion, _ key: SharePartitionKey, then completion: @escaping (ShareStateReply) -> Void
+    private func ask(
+        _ question: some ShareStateQuestion, about key: SharePartitionKey, then completion: @escaping (ShareStateReply) -> Void
     ) {
         guard key.partition >= 0 else {
             return completion(.refused(.invalidRequest, reason: "The number of a partition is never negative."))
         }
         let exists = view.topic(key.topicId)?.image.partitions[key.partition] != nil
-        decideState(key) { core, token, moment in
+        askStateCoordinator(key) { core, token, moment in
             question.decide(&core, key, topicExists: exists, token, moment)
         } then: { outcome in
             switch outcome {

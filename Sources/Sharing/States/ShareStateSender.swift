@@ -97,7 +97,7 @@ final class ShareStateSender<Request: ShareStateRequest> {
     private func send(_ calls: [Pending], to destination: Destination) {
         let request = Request(destination.groupId, calls.map { ($0.key.topicId, $0.question) })
         guard destination.broker != shard.node.nodeId else {
-            return shard.decide(request) { [weak self] in self?.handle($0, to: calls, destination) }
+            return shard.askOwnCoordinators(request) { [weak self] in self?.handle($0, to: calls, destination) }
         }
         guard let endpoint = shard.replicas.interBrokerEndpoint(of: destination.broker) else {
             for pending in calls { retry(pending, .coordinatorNotAvailable) }

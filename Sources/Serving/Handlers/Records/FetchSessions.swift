@@ -5,51 +5,46 @@
 // FETCH_SESSION_ID_NOT_FOUND and opens a new one. When the table is full, a new session replaces the one that was unused for
 // longest, if that took longer than `evictionAge`; a follower's also replaces a consumer's. Else the client gets no session.
 
-package import Basics
-package import Environment
-package import WireProtocol
+internal import Basics
+internal import Environment
+internal import Replicas
+internal import WireProtocol
 
 /// What a client wants of one partition, and what the last response said about it.
-package struct FetchSessionPartition {
-    package var topicId: Uuid
-    package var topicName: String
-    package var partition: Int32
-    package var fetchOffset: Int64 = 0
-    package var bytesMax: Int32 = 0
-    package var currentLeaderEpoch: Int32 = -1
-    package var lastFetchedEpoch: Int32 = -1
-    package var logStartOffset: Int64 = -1
+struct FetchSessionPartition {
+    var topicId: Uuid
+    var topicName: String
+    var partition: Int32
+    var fetchOffset: Int64 = 0
+    var bytesMax: Int32 = 0
+    var currentLeaderEpoch: Int32 = -1
+    var lastFetchedEpoch: Int32 = -1
+    var logStartOffset: Int64 = -1
     /// The high watermark that a follower knows (KIP-1166); the greatest number if it does not wait for a higher one.
-    package var clientHighWatermark: Int64 = .max
+    var clientHighWatermark: Int64 = .max
     /// High watermark in the last response; -2 before the first one.
-    package var sentHighWatermark: Int64 = -2
-    package var sentStartOffset: Int64 = -2
-    package var hadError = false
+    var sentHighWatermark: Int64 = -2
+    var sentStartOffset: Int64 = -2
+    var hadError = false
 }
 
-package struct PartitionKey: Hashable {
-    package var topicId: Uuid
-    package var topicName: String
-    package var partition: Int32
-
-    package init(topicId: Uuid, topicName: String, partition: Int32) {
-        self.topicId = topicId
-        self.topicName = topicName
-        self.partition = partition
-    }
+struct PartitionKey: Hashable {
+    var topicId: Uuid
+    var topicName: String
+    var partition: Int32
 }
 
 /// One session. Partitions are read in `order`; those that had records move to its end.
-package final class FetchSession {
-    package let id: Int32
+final class FetchSession {
+    let id: Int32
     let isFollower: Bool
     /// Whether the client names topics by id.
     let usesTopicIds: Bool
     /// The epoch that the next request must have.
     var epoch: Int32 = 1
     var lastUsed: Instant
-    package var partitions: [PartitionKey: FetchSessionPartition] = [:]
-    package private(set) var order: [PartitionKey] = []
+    var partitions: [PartitionKey: FetchSessionPartition] = [:]
+    private(set) var order: [PartitionKey] = []
 
     init(id: Int32, isFollower: Bool, usesTopicIds: Bool, now: Instant) {
         self.id = id
@@ -80,36 +75,36 @@ package final class FetchSession {
     }
 
     /// Moves the partitions that had records behind the others, so that the size limit starves none.
-    package func rotate(_ served: Set<PartitionKey>) {
+    func rotate(_ served: Set<PartitionKey>) {
         guard !served.isEmpty, served.count < order.count else { return }
         order = order.filter { !served.contains($0) } + order.filter { served.contains($0) }
     }
 }
 
 /// The partitions that one Fetch request reads, in order.
-package struct RequestedPartitions {
-    package var partitions: [(key: PartitionKey, state: FetchSessionPartition)]
+struct RequestedPartitions {
+    var partitions: [(key: PartitionKey, state: FetchSessionPartition)]
     /// Nil if the client has no session.
-    package var session: FetchSession?
+    var session: FetchSession?
     /// The response names all partitions, also those without news.
-    package var isFull: Bool
+    var isFull: Bool
 }
 
-package struct FetchSessionError: Error {
-    package var code: ErrorCode
+struct FetchSessionError: Error {
+    var code: ErrorCode
 }
 
 /// The sessions of one loop.
-package struct FetchSessions {
+struct FetchSessions {
     private static let evictionAge: Duration = .seconds(120)
 
     private var sessions: [Int32: FetchSession] = [:]
     private let max: Int
 
-    package init(max: Int) { self.max = max }
+    init(max: Int) { self.max = max }
 
     /// Returns the partitions that `request` reads; opens, continues or closes its session.
-    package mutating func partitions(
+    mutating func partitions(
         of request: FetchRequest, version: Int16, isFollower: Bool, now: Instant, _ random: any RandomSource
     ) throws(FetchSessionError) -> RequestedPartitions {
         let usesTopicIds = version >= 13
@@ -134,7 +129,7 @@ package struct FetchSessions {
             isFull: false)
     }
 
-    package mutating func close(_ id: Int32) { sessions[id] = nil }
+    mutating func close(_ id: Int32) { sessions[id] = nil }
 
     /// Returns a new session; nil if there is no room.
     private mutating func open(
