@@ -29,7 +29,8 @@ class Field:
     def parse(words):
         kind, mark, nullable = words[1].partition("?")
         versions = words[2] if len(words) > 2 and VERSIONS.fullmatch(words[2]) else "0+"
-        return Field(words[0], kind.strip("[]"), kind.startswith("["), (nullable or "0+") if mark else None, versions, "tag" in words)
+        nullable = (nullable or "0+") if mark else None
+        return Field(words[0], kind.strip("[]"), kind.startswith("["), nullable, versions, "tag" in words)
 
 
 @dataclasses.dataclass
