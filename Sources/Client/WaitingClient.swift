@@ -16,15 +16,15 @@ package protocol WaitingClient: Sendable {
 extension WaitingClient {
     /// Runs an operation with a deadline, and returns its result.
     package func result<Value: Sendable>(
-        _ body: @escaping @Sendable (Admin, Instant, @escaping (Result<Value, ClientError>) -> Void) -> Void
+        _ body: @escaping @Sendable (Admin, @escaping (Result<Value, ClientError>) -> Void) -> Void
     ) -> Result<Value, ClientError> {
         let timeout = timeout
-        return call { client, done in body(Admin(client), client.loop.now + timeout, done) }
+        return call { client, done in body(Admin(client, timeout: timeout), done) }
     }
 
     /// Runs an operation with a deadline.
     package func ask<Value: Sendable>(
-        _ body: @escaping @Sendable (Admin, Instant, @escaping (Result<Value, ClientError>) -> Void) -> Void
+        _ body: @escaping @Sendable (Admin, @escaping (Result<Value, ClientError>) -> Void) -> Void
     ) throws(ClientError) -> Value { try result(body).get() }
 
     /// The record at an offset; nil if there is none, as after a compaction.
@@ -38,8 +38,8 @@ extension WaitingClient {
         var next = offset
         while true {
             let position = next
-            let result: Result<[FetchedRecords], ClientError> = result { admin, deadline, done in
-                admin.fetchRecords([(partition, position)], bytesMax: 1 << 20, deadline: deadline, completion: done)
+            let result: Result<[FetchedRecords], ClientError> = result {
+                $0.fetchRecords([(partition, position)], bytesMax: 1 << 20, completion: $1)
             }
             if case .failure(.refused(.offsetOutOfRange, _)) = result { return nil }
             guard let fetched = try result.get().first, fetched.next > position else { return nil }
@@ -51,16 +51,13 @@ extension WaitingClient {
 
     /// The last record below `end`; nil if there is none, or if `isOver` has ended the search.
     package func lastRecord(of partition: TopicPartition, below end: Offset, isOver: () -> Bool) throws -> FoundRecord? {
-        let bounds: [FoundOffset] = try ask { admin, deadline, done in
-            admin.listOffsets([(partition, .start)], readsCommitted: false, deadline: deadline, completion: done)
-        }
+        let bounds: [FoundOffset] = try ask { $0.listOffsets([(partition, .start)], readsCommitted: false, completion: $1) }
         guard let start = bounds.first, start.error == nil else { return nil }
         let rest = RecordSearch.Rest(partition: partition.partition, start: start.offset, end: end)
         var search = RecordSearch(topic: partition.topic, filter: RecordFilter(), rests: [rest])
         return try search.advance(limit: 1, isOver: isOver) { blocks in
-            try ask { admin, deadline, done in
-                admin.fetchRecords(
-                    blocks.map { ($0.partition, $0.start) }, bytesMax: 1 << 20, deadline: deadline, completion: done)
+            try ask { admin, done in
+                admin.fetchRecords(blocks.map { ($0.partition, $0.start) }, bytesMax: 1 << 20, completion: done)
             }
         }.first
     }
@@ -106,9 +103,8 @@ package struct RangeReader {
             }
             guard !rest.isEmpty else { return nil }
             let positions = rest.map { ($0.partition, $0.from) }
-            fetched = try client.ask { admin, deadline, done in
-                admin.fetchRecords(
-                    positions, readsCommitted: true, bytesMax: RangeReader.bytesMax, deadline: deadline, completion: done)
+            fetched = try client.ask {
+                $0.fetchRecords(positions, readsCommitted: true, bytesMax: RangeReader.bytesMax, completion: $1)
             }
             // Without any progress, the rest of the offsets has no records.
             guard fetched.contains(where: { $0.next > $0.from }) else { return nil }

@@ -96,13 +96,13 @@ public final class Cluster: Sendable {
 
     /// Runs `body` inside the event loop and returns the result that `body` passes to its last argument.
     func request<Value: Sendable>(
-        _ body: @escaping @Sendable (Admin, Instant, @escaping (Result<Value, ClientError>) -> Void) -> Void
+        _ body: @escaping @Sendable (Admin, @escaping (Result<Value, ClientError>) -> Void) -> Void
     ) async throws(ClusterError) -> Value {
         let client = client
         let timeout = timeout
         let result: Result<Value, ClientError> = await withCheckedContinuation { continuation in
             loop.post {
-                body(Admin(client.value), client.value.loop.now + timeout) { continuation.resume(returning: $0) }
+                body(Admin(client.value, timeout: timeout)) { continuation.resume(returning: $0) }
             }
         }
         switch result {
@@ -115,9 +115,7 @@ public final class Cluster: Sendable {
 
     /// All topics, sorted by name.
     public func topics() async throws(ClusterError) -> [TopicDescription] {
-        let found: [TopicInfo] = try await request { admin, deadline, done in
-            admin.listTopics(deadline: deadline, completion: done)
-        }
+        let found: [TopicInfo] = try await request { $0.listTopics(completion: $1) }
         return found.map { topic in
             TopicDescription(
                 name: topic.name, partitionCount: topic.partitions.count,
@@ -131,12 +129,12 @@ public final class Cluster: Sendable {
         _ name: String, partitions: Int? = nil, replicationFactor: Int? = nil, configuration: [String: String] = [:],
         ifNotExists: Bool = false
     ) async throws(ClusterError) {
-        let outcomes: [Admin.Outcome] = try await request { admin, deadline, done in
+        let outcomes: [Admin.Outcome] = try await request { admin, done in
             var topic = NewTopic(name)
             topic.partitions = partitions.map { Int32(clamping: $0) } ?? -1
             topic.replicationFactor = replicationFactor.map { Int16(clamping: $0) } ?? -1
             topic.configs = configuration.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
-            admin.createTopics([topic], deadline: deadline, completion: done)
+            admin.createTopics([topic], completion: done)
         }
         guard let error = outcomes.first?.error else { return }
         if case .refused(.topicAlreadyExists, _) = error, ifNotExists { return }
@@ -145,9 +143,7 @@ public final class Cluster: Sendable {
 
     /// Deletes a topic with all its records. Throws code 3 if there is no such topic.
     public func deleteTopic(_ name: String) async throws(ClusterError) {
-        let outcomes: [Admin.Outcome] = try await request { admin, deadline, done in
-            admin.deleteTopics([name], deadline: deadline, completion: done)
-        }
+        let outcomes: [Admin.Outcome] = try await request { $0.deleteTopics([name], completion: $1) }
         if let error = outcomes.first?.error { throw ClusterError(error) }
     }
 }

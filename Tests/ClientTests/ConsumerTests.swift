@@ -129,8 +129,7 @@ import WireProtocol
         marker.isTransactional = true
         marker.producerId = 9
         marker.producerEpoch = 0
-        marker.append(
-            timestamp: Timestamp(milliseconds: 1), key: ByteSlice([0, 0, 0, 0]), value: ByteSlice([0, 0, 0, 0, 0, 0]))
+        marker.append(timestamp: Timestamp(milliseconds: 1), key: ByteSlice([0, 0, 0, 0]), value: ByteSlice([0, 0, 0, 0, 0, 0]))
         guard let bytes = try? marker.finish(), let abort = RecordBatch(bytes) else {
             Issue.record("no marker")
             return
@@ -257,7 +256,7 @@ import WireProtocol
         let loop = cluster.world.loop
         func describe() throws -> TopicInfo? {
             let found = Box<Result<[TopicInfo], ClientError>>()
-            Admin(client).describeTopics(["t"], deadline: loop.now + .seconds(10)) { found.values.append($0) }
+            Admin(client, deadline: loop.now + .seconds(10)).describeTopics(["t"]) { found.values.append($0) }
             #expect(loop.pass { !found.values.isEmpty })
             return try found.only?.get().first
         }

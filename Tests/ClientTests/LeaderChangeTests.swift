@@ -73,7 +73,7 @@ import WireProtocol
         stopLeader(at: ListOffsetsRequest.self)
         let client = cluster.client()
         let found = Box<Result<[FoundOffset], ClientError>>()
-        Admin(client).listOffsets([(partition, .end)], readsCommitted: false, deadline: client.loop.now + .seconds(30)) {
+        Admin(client, timeout: .seconds(30)).listOffsets([(partition, .end)], readsCommitted: false) {
             found.values.append($0)
         }
         #expect(cluster.world.loop.pass(upTo: .seconds(5)) { !found.values.isEmpty })
@@ -94,7 +94,7 @@ import WireProtocol
         }
         let client = cluster.client()
         let found = Box<Result<[FetchedRecords], ClientError>>()
-        Admin(client).fetchRecords([(partition, Offset(5))], bytesMax: 1000, deadline: client.loop.now + .seconds(30)) {
+        Admin(client, timeout: .seconds(30)).fetchRecords([(partition, Offset(5))], bytesMax: 1000) {
             found.values.append($0)
         }
         #expect(cluster.world.loop.pass(upTo: .seconds(5)) { !found.values.isEmpty })
@@ -119,7 +119,7 @@ import WireProtocol
         refresh([])
         #expect(client.metadata.leader(of: partition) == NodeId(2) && client.metadata.broker(NodeId(2)) == nil)
         let found = Box<Result<[FetchedRecords], ClientError>>()
-        Admin(client).fetchRecords([(partition, Offset(5))], bytesMax: 1000, deadline: client.loop.now + .seconds(30)) {
+        Admin(client, timeout: .seconds(30)).fetchRecords([(partition, Offset(5))], bytesMax: 1000) {
             found.values.append($0)
         }
         #expect(cluster.world.loop.pass(upTo: .seconds(5)) { !found.values.isEmpty })
@@ -151,7 +151,7 @@ import WireProtocol
         let client = cluster.client()
         let found = Box<Result<[OpenTransaction], ClientError>>()
         client.refreshMetadata(topics: ["t"], deadline: client.loop.now + .seconds(10)) { _ in
-            Admin(client).openTransactions(in: [partition], deadline: client.loop.now + .seconds(30)) { found.values.append($0) }
+            Admin(client, timeout: .seconds(30)).openTransactions(in: [partition]) { found.values.append($0) }
         }
         #expect(cluster.world.loop.pass(upTo: .seconds(5)) { !found.values.isEmpty })
         #expect(try found.only?.get().map(\.start) == [Offset(3)])

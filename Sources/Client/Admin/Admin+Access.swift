@@ -1,14 +1,12 @@
 // Access rules (ACLs).
 
 package import Access
-package import Basics
+internal import Basics
 internal import Environment
 internal import WireProtocol
 
 extension Admin {
-    package func listRules(
-        _ filter: AccessFilter, deadline: Instant, completion: @escaping (Result<[AccessRule], ClientError>) -> Void
-    ) {
+    package func listRules(_ filter: AccessFilter, completion: @escaping (Result<[AccessRule], ClientError>) -> Void) {
         client.request(filter.request, to: .any, deadline: deadline) { result in
             completion(
                 result.flatMap { response in
@@ -19,9 +17,7 @@ extension Admin {
     }
 
     /// Creates the rules that do not exist yet.
-    package func createRules(
-        _ rules: [AccessRule], deadline: Instant, completion: @escaping (Result<Void, ClientError>) -> Void
-    ) {
+    package func createRules(_ rules: [AccessRule], completion: @escaping (Result<Void, ClientError>) -> Void) {
         client.request(CreateAclsRequest { $0.creations = rules.map(\.creation) }, to: .any, deadline: deadline) { result in
             completion(
                 result.flatMap { response in
@@ -34,9 +30,7 @@ extension Admin {
     }
 
     /// Deletes the rules that match a filter, and returns them.
-    package func deleteRules(
-        _ filters: [AccessFilter], deadline: Instant, completion: @escaping (Result<[AccessRule], ClientError>) -> Void
-    ) {
+    package func deleteRules(_ filters: [AccessFilter], completion: @escaping (Result<[AccessRule], ClientError>) -> Void) {
         client.request(DeleteAclsRequest { $0.filters = filters.map(\.deletion) }, to: .any, deadline: deadline) { result in
             completion(
                 result.flatMap { response in
@@ -49,12 +43,12 @@ extension Admin {
     }
 
     /// The settings of the authorizer, as a broker has them.
-    package func accessPolicy(deadline: Instant, completion: @escaping (Result<AccessPolicy, ClientError>) -> Void) {
+    package func accessPolicy(completion: @escaping (Result<AccessPolicy, ClientError>) -> Void) {
         client.refreshMetadata(topics: [], deadline: deadline) { [self] result in
             guard case .success(let metadata) = result, let broker = metadata.brokers.first else {
                 return completion(result.map { _ in AccessPolicy() })
             }
-            describeConfigs(.broker(broker.id), deadline: deadline) { result in
+            describeConfigs(.broker(broker.id)) { result in
                 completion(
                     result.map { entries in
                         func value(_ key: String) -> String { entries.first { $0.name == key }?.value ?? "" }

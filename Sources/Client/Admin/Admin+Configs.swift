@@ -125,17 +125,17 @@ package struct ConfigChange: Hashable, Sendable {
 extension Admin {
     /// Returns the entry `key` of several topics or groups by their names. Those without a value are left out.
     package func configs(
-        _ owners: [ConfigResource], key: String, deadline: Instant,
+        _ owners: [ConfigResource], key: String,
         completion: @escaping (Result<[String: String], ClientError>) -> Void
     ) {
-        configs(owners, keys: [key], deadline: deadline) { result in
+        configs(owners, keys: [key]) { result in
             completion(result.map { found in found.compactMapValues { $0.first?.value } })
         }
     }
 
     /// Returns the entries `keys` of several topics or groups by their names.
     package func configs(
-        _ owners: [ConfigResource], keys: [String], deadline: Instant,
+        _ owners: [ConfigResource], keys: [String],
         completion: @escaping (Result<[String: [ConfigEntry]], ClientError>) -> Void
     ) {
         guard !owners.isEmpty else { return completion(.success([:])) }
@@ -148,7 +148,7 @@ extension Admin {
                 }
             }
         }
-        retrying(request, to: { _ in .any }, deadline: deadline) {
+        retrying(request, to: { _ in .any }) {
             $0.results.first?.errorCode
         } completion: { result in
             completion(
@@ -160,7 +160,7 @@ extension Admin {
 
     /// Returns the entries of a resource, sorted by name.
     package func describeConfigs(
-        _ resource: ConfigResource, deadline: Instant,
+        _ resource: ConfigResource,
         completion: @escaping (Result<[ConfigEntry], ClientError>) -> Void
     ) {
         let request = DescribeConfigsRequest {
@@ -173,7 +173,7 @@ extension Admin {
                 }
             ]
         }
-        retrying(request, to: { _ in resource.destination }, deadline: deadline) { response in
+        retrying(request, to: { _ in resource.destination }) { response in
             response.results.first.map(\.errorCode).flatMap { $0 == .unknownTopicOrPartition ? nil : $0 }
         } completion: { result in
             completion(
@@ -200,7 +200,7 @@ extension Admin {
     /// Changes entries of a resource. The request goes to the broker that owns the resource, unless `destination` names another.
     package func alterConfigs(
         _ resource: ConfigResource, _ changes: [ConfigChange], validateOnly: Bool = false,
-        by destination: Destination? = nil, deadline: Instant,
+        by destination: Destination? = nil,
         completion: @escaping (Result<Void, ClientError>) -> Void
     ) {
         let request = IncrementalAlterConfigsRequest {
@@ -219,7 +219,7 @@ extension Admin {
                 }
             ]
         }
-        retrying(request, to: { _ in destination ?? resource.destination }, deadline: deadline) { response in
+        retrying(request, to: { _ in destination ?? resource.destination }) { response in
             response.responses.first.map(\.errorCode).flatMap { $0 == .unknownTopicOrPartition ? nil : $0 }
         } completion: { result in
             completion(

@@ -41,7 +41,7 @@ extension Admin {
     /// would reset the reader. `member` is a member with the protocol `consumer`; the coordinator checks its epoch.
     package func fetchOffsets(
         _ link: CoordinatorClient, partitions: [TopicPartition]?, requireStable: Bool = false,
-        member: MemberIdentity? = nil, deadline: Instant,
+        member: MemberIdentity? = nil,
         completion: @escaping (Result<[CommittedOffset], ClientError>) -> Void
     ) {
         let client = client
@@ -76,8 +76,8 @@ extension Admin {
                 switch result {
                 case .failure(let error): completion(.failure(error))
                 case .success(let response):
-                    resolveNames(response, deadline) {
-                        self.handleOffsets(response, link, partitions, requireStable, member, deadline, completion)
+                    resolveNames(response) {
+                        self.handleOffsets(response, link, partitions, requireStable, member, completion)
                     }
                 }
             }
@@ -89,7 +89,7 @@ extension Admin {
     }
 
     /// Requests the names of topics for which the response contains only the ids.
-    private func resolveNames(_ response: OffsetFetchResponse, _ deadline: Instant, _ done: @escaping () -> Void) {
+    private func resolveNames(_ response: OffsetFetchResponse, _ done: @escaping () -> Void) {
         let topics = response.groups.flatMap(\.topics)
         guard topics.contains(where: { $0.name.isEmpty && client.metadata[$0.topicId] == nil }) else { return done() }
         client.refreshMetadata(topics: nil, deadline: deadline) { _ in done() }
@@ -101,7 +101,7 @@ extension Admin {
 
     private func handleOffsets(
         _ response: OffsetFetchResponse, _ link: CoordinatorClient, _ partitions: [TopicPartition]?, _ requireStable: Bool,
-        _ member: MemberIdentity?, _ deadline: Instant,
+        _ member: MemberIdentity?,
         _ completion: @escaping (Result<[CommittedOffset], ClientError>) -> Void
     ) {
         let code = Self.code(response)
@@ -113,7 +113,7 @@ extension Admin {
         if isMissing || rows.contains(where: { $0.code == .unstableOffsetCommit }) {
             let again = {
                 fetchOffsets(
-                    link, partitions: partitions, requireStable: requireStable, member: member, deadline: deadline,
+                    link, partitions: partitions, requireStable: requireStable, member: member,
                     completion: completion)
             }
             _ = client.loop.schedule(at: client.loop.now + .milliseconds(100)) {
@@ -162,7 +162,7 @@ extension Admin {
     /// Commits offsets for `member`. Without a member, the group must be empty. `isDue` is checked before each attempt.
     package func commitOffsets(
         _ link: CoordinatorClient, _ offsets: [OffsetToCommit], member: MemberIdentity? = nil,
-        while isDue: @escaping () -> Bool = { true }, deadline: Instant,
+        while isDue: @escaping () -> Bool = { true },
         completion: @escaping (Result<[OffsetOutcome], ClientError>) -> Void
     ) {
         let client = client
@@ -213,7 +213,7 @@ extension Admin {
 
     /// Deletes the committed offsets of partitions that no member reads (KIP-496).
     package func deleteOffsets(
-        _ link: CoordinatorClient, _ partitions: [TopicPartition], deadline: Instant,
+        _ link: CoordinatorClient, _ partitions: [TopicPartition],
         completion: @escaping (Result<[OffsetOutcome], ClientError>) -> Void
     ) {
         let request = OffsetDeleteRequest {
@@ -236,8 +236,7 @@ extension Admin {
                     return .success(
                         response.topics.flatMap { topic in
                             topic.partitions.map {
-                                OffsetOutcome(
-                                    partition: TopicPartition(topic.name, $0.partitionIndex), code: $0.errorCode)
+                                OffsetOutcome(partition: TopicPartition(topic.name, $0.partitionIndex), code: $0.errorCode)
                             }
                         })
                 })

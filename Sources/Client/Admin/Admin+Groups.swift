@@ -54,14 +54,14 @@ package struct DescribedGroup: Hashable, Sendable {
 extension Admin {
     /// Returns all groups of the cluster, sorted by id. `states` and `types` filter them unless they are empty.
     package func listGroups(
-        states: [String] = [], types: [String] = [], deadline: Instant,
+        states: [String] = [], types: [String] = [],
         completion: @escaping (Result<[ListedGroup], ClientError>) -> Void
     ) {
         let request = ListGroupsRequest {
             $0.statesFilter = states
             $0.typesFilter = types
         }
-        onAllBrokers(request, code: \.errorCode, deadline: deadline) { result in
+        onAllBrokers(request, code: \.errorCode) { result in
             completion(
                 result.map { responses in
                     responses.flatMap { node, response in response.groups.map { ListedGroup($0, node) } }.sorted { $0.id < $1.id }
@@ -70,9 +70,7 @@ extension Admin {
     }
 
     /// Returns a group with its members, for all group protocols.
-    package func describeGroup(
-        _ link: CoordinatorClient, deadline: Instant, completion: @escaping (Result<DescribedGroup, ClientError>) -> Void
-    ) {
+    package func describeGroup(_ link: CoordinatorClient, completion: @escaping (Result<DescribedGroup, ClientError>) -> Void) {
         let request = ConsumerGroupDescribeRequest { $0.groupIds = [link.key] }
         let code: (ConsumerGroupDescribeResponse) -> ErrorCode = { $0.groups.first?.errorCode ?? .none }
         link.send(request, deadline: deadline, code: code) { result in
@@ -80,18 +78,18 @@ extension Admin {
                 return completion(.success(DescribedGroup(group)))
             }
             // The group uses the classic protocol, or the broker does not support KIP-848.
-            describeClassicGroup(link, deadline: deadline, completion: completion)
+            describeClassicGroup(link, completion: completion)
         }
     }
 
     private func describeClassicGroup(
-        _ link: CoordinatorClient, deadline: Instant, completion: @escaping (Result<DescribedGroup, ClientError>) -> Void
+        _ link: CoordinatorClient, completion: @escaping (Result<DescribedGroup, ClientError>) -> Void
     ) {
         let request = DescribeGroupsRequest { $0.groups = [link.key] }
         let code: (DescribeGroupsResponse) -> ErrorCode = { $0.groups.first?.errorCode ?? .none }
         link.send(request, deadline: deadline, code: code) { result in
             if case .success(let response) = result, response.groups.first.map(isMissing) ?? false {
-                return describeShareGroup(link, deadline: deadline) { found in
+                return describeShareGroup(link) { found in
                     completion(found.flatMapError { _ in describedClassic(result, link) })
                 }
             }
@@ -119,9 +117,7 @@ extension Admin {
     }
 
     /// Deletes an empty group with its offsets.
-    package func deleteGroup(
-        _ link: CoordinatorClient, deadline: Instant, completion: @escaping (Result<Void, ClientError>) -> Void
-    ) {
+    package func deleteGroup(_ link: CoordinatorClient, completion: @escaping (Result<Void, ClientError>) -> Void) {
         let request = DeleteGroupsRequest { $0.groupsNames = [link.key] }
         let code: (DeleteGroupsResponse) -> ErrorCode = { $0.results.first?.errorCode ?? .none }
         link.send(request, deadline: deadline, code: code) { result in

@@ -34,9 +34,9 @@ package struct PartitionOutcome: Hashable, Sendable {
 
 extension Admin {
     /// Returns all registered brokers by id, with the fenced ones.
-    package func describeNodes(deadline: Instant, completion: @escaping (Result<[NodeInfo], ClientError>) -> Void) {
+    package func describeNodes(completion: @escaping (Result<[NodeInfo], ClientError>) -> Void) {
         let request = DescribeClusterRequest { $0.includeFencedBrokers = true }
-        retrying(request, to: { _ in .any }, deadline: deadline, code: \.errorCode) { result in
+        retrying(request, to: { _ in .any }, code: \.errorCode) { result in
             completion(
                 result.flatMap { response in
                     if let error = Self.error(response.errorCode, "cluster", response.errorMessage) {
@@ -49,11 +49,11 @@ extension Admin {
 
     /// Returns those of `brokers` whose log directories are all cordoned, so that they get no new replicas (KIP-1066). A broker
     /// that does not respond is left out.
-    package func cordoned(_ brokers: [NodeId], deadline: Instant, completion: @escaping (Set<NodeId>) -> Void) {
+    package func cordoned(_ brokers: [NodeId], completion: @escaping (Set<NodeId>) -> Void) {
         guard !brokers.isEmpty else { return completion([]) }
         var (left, found) = (brokers.count, Set<NodeId>())
         for broker in brokers {
-            describeConfigs(.broker(broker), deadline: deadline) { result in
+            describeConfigs(.broker(broker)) { result in
                 let entries = (try? result.get()) ?? []
                 if entries.contains(where: { $0.name == "cordoned.log.dirs" && $0.value == "*" }) { found.insert(broker) }
                 left -= 1
@@ -64,12 +64,12 @@ extension Admin {
 
     /// Elects leaders of `partitions`, or of all partitions if it is nil. It is no error if a partition needs no election.
     package func electLeaders(
-        _ kind: ElectionType, _ partitions: [TopicPartition]?, deadline: Instant,
+        _ kind: ElectionType, _ partitions: [TopicPartition]?,
         completion: @escaping (Result<[PartitionOutcome], ClientError>) -> Void
     ) {
         let request = ElectLeadersRequest {
             $0.electionType = kind.rawValue
-            $0.timeoutMs = milliseconds(until: deadline)
+            $0.timeoutMs = remainingMilliseconds
             $0.topicPartitions = partitions.map { partitions in
                 byTopic(partitions).map { topic in
                     ElectLeadersRequest.TopicPartitions {
@@ -79,7 +79,7 @@ extension Admin {
                 }
             }
         }
-        retrying(request, to: { _ in .controller }, deadline: deadline, code: \.errorCode) { result in
+        retrying(request, to: { _ in .controller }, code: \.errorCode) { result in
             completion(
                 result.flatMap { response in
                     if let error = Self.error(response.errorCode, "elections", nil) { return .failure(error) }
@@ -92,17 +92,14 @@ extension Admin {
         topic.partitionResult.map { item in
             let partition = TopicPartition(topic.topic, item.partitionId)
             let code = item.errorCode == .electionNotNeeded ? .none : item.errorCode
-            return PartitionOutcome(
-                partition: partition, error: error(code, "\(partition)", item.errorMessage))
+            return PartitionOutcome(partition: partition, error: error(code, "\(partition)", item.errorMessage))
         }
     }
 
     /// Unregisters a broker. The broker must be stopped; otherwise it registers again.
-    package func unregister(
-        _ broker: NodeId, deadline: Instant, completion: @escaping (Result<Void, ClientError>) -> Void
-    ) {
+    package func unregister(_ broker: NodeId, completion: @escaping (Result<Void, ClientError>) -> Void) {
         let request = UnregisterBrokerRequest { $0.brokerId = broker.rawValue }
-        retrying(request, to: { _ in .controller }, deadline: deadline, code: \.errorCode) { result in
+        retrying(request, to: { _ in .controller }, code: \.errorCode) { result in
             completion(result.flatMap { Self.outcome($0.errorCode, "broker \(broker)", $0.errorMessage) })
         }
     }

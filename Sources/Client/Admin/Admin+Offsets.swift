@@ -47,26 +47,26 @@ extension Admin {
     /// Finds the offsets for `specs` and returns them in the same order. `waitsForUnknown` means that the partitions exist, so
     /// that a broker that does not know one yet is asked again.
     package func listOffsets(
-        _ specs: [(TopicPartition, OffsetSpec)], readsCommitted: Bool, waitsForUnknown: Bool = false, deadline: Instant,
+        _ specs: [(TopicPartition, OffsetSpec)], readsCommitted: Bool, waitsForUnknown: Bool = false,
         completion: @escaping (Result<[FoundOffset], ClientError>) -> Void
     ) {
-        let job = OffsetsJob(self, specs, readsCommitted, waitsForUnknown, deadline, completion)
+        let job = OffsetsJob(self, specs, readsCommitted, waitsForUnknown, completion)
         client.loop.runNext { job.start() }
     }
 
     /// Deletes the records before an offset of each partition; -1 deletes up to the high watermark. Returns the new log start
     /// offsets. The request is repeated if the leader has changed.
     package func deleteRecords(
-        _ before: [(TopicPartition, Offset)], deadline: Instant,
+        _ before: [(TopicPartition, Offset)],
         completion: @escaping (Result<[FoundOffset], ClientError>) -> Void
     ) {
-        deleteRecordsOnce(before, deadline: deadline) { result in
+        deleteRecordsOnce(before) { result in
             guard case .success(let found) = result else { return completion(result) }
             let moved = Set(found.filter { Self.hasOtherLeader($0.error) }.map(\.partition))
             let loop = client.loop
             guard !moved.isEmpty, loop.now + .milliseconds(200) < deadline else { return completion(result) }
             _ = loop.schedule(at: loop.now + .milliseconds(100)) {
-                deleteRecords(before.filter { moved.contains($0.0) }, deadline: deadline) { rest in
+                deleteRecords(before.filter { moved.contains($0.0) }) { rest in
                     completion(rest.map { found.filter { !moved.contains($0.partition) } + $0 })
                 }
             }
@@ -79,13 +79,13 @@ extension Admin {
     }
 
     private func deleteRecordsOnce(
-        _ before: [(TopicPartition, Offset)], deadline: Instant,
+        _ before: [(TopicPartition, Offset)],
         completion: @escaping (Result<[FoundOffset], ClientError>) -> Void
     ) {
         let client = client
-        byLeader(before, deadline: deadline, completion: completion) { node, items, done in
+        byLeader(before, completion: completion) { node, items, done in
             let request = DeleteRecordsRequest {
-                $0.timeoutMs = milliseconds(until: deadline)
+                $0.timeoutMs = remainingMilliseconds
                 $0.topics = byTopic(items).map { topic in
                     DeleteRecordsRequest.DeleteRecordsTopic {
                         $0.name = topic.name
@@ -116,7 +116,7 @@ extension Admin {
 
     /// Sends the items to the leaders of their partitions and collects the responses.
     func byLeader<Item>(
-        _ items: [(TopicPartition, Item)], deadline: Instant,
+        _ items: [(TopicPartition, Item)],
         completion: @escaping (Result<[FoundOffset], ClientError>) -> Void,
         send: @escaping (NodeId, [(TopicPartition, Item)], @escaping (Result<[FoundOffset], ClientError>) -> Void) -> Void
     ) {
@@ -188,19 +188,17 @@ private final class OffsetsJob {
     private let specs: [(TopicPartition, OffsetSpec)]
     private let readsCommitted: Bool
     private let waitsForUnknown: Bool
-    private let deadline: Instant
     private let completion: (Result<[FoundOffset], ClientError>) -> Void
     private var found: [Int: FoundOffset] = [:]
 
     init(
         _ admin: Admin, _ specs: [(TopicPartition, OffsetSpec)], _ readsCommitted: Bool, _ waitsForUnknown: Bool,
-        _ deadline: Instant, _ completion: @escaping (Result<[FoundOffset], ClientError>) -> Void
+        _ completion: @escaping (Result<[FoundOffset], ClientError>) -> Void
     ) {
         self.admin = admin
         self.specs = specs
         self.readsCommitted = readsCommitted
         self.waitsForUnknown = waitsForUnknown
-        self.deadline = deadline
         self.completion = completion
     }
 
@@ -214,13 +212,13 @@ private final class OffsetsJob {
             return completion(.success(specs.indices.compactMap { found[$0] }))
         }
         let byPartition = Dictionary(round.map { ($0.0, $0.1) }) { first, _ in first }
-        admin.byLeader(round, deadline: deadline) { [self] result in
+        admin.byLeader(round) { [self] result in
             switch result {
             case .failure(let error): completion(.failure(error))
             case .success(let parts): handleResults(parts, byPartition)
             }
         } send: { [self] node, items, done in
-            admin.client.request(request(items), to: .leader(node, of: items.map(\.0)), deadline: deadline) { result in
+            admin.client.request(request(items), to: .leader(node, of: items.map(\.0)), deadline: admin.deadline) { result in
                 done(result.map { Self.found(in: $0) })
             }
         }
@@ -232,7 +230,7 @@ private final class OffsetsJob {
             guard let (index, spec) = asked[part.partition] else { continue }
             if case .refused(let code, _) = part.error, code.isRetriable,
                 waitsForUnknown || code != .unknownTopicOrPartition,
-                admin.client.loop.now + .milliseconds(200) < deadline
+                admin.client.loop.now + .milliseconds(200) < admin.deadline
             {
                 mustWait = true
                 continue
@@ -249,7 +247,7 @@ private final class OffsetsJob {
         ListOffsetsRequest {
             $0.replicaId = -1
             $0.isolationLevel = readsCommitted ? 1 : 0
-            $0.timeoutMs = admin.milliseconds(until: deadline)
+            $0.timeoutMs = admin.remainingMilliseconds
             $0.topics = byTopic(items).map { topic in
                 ListOffsetsRequest.ListOffsetsTopic {
                     $0.name = topic.name

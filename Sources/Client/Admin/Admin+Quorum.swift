@@ -52,9 +52,7 @@ package struct QuorumDescription: Hashable, Sendable {
 extension Admin {
     /// Removes a voter from the quorum (KIP-853). The node must be stopped or restarted without its controller; otherwise it may
     /// join again.
-    package func removeVoter(
-        _ voter: QuorumDescription.Replica, deadline: Instant, completion: @escaping (Result<Void, ClientError>) -> Void
-    ) {
+    package func removeVoter(_ voter: QuorumDescription.Replica, completion: @escaping (Result<Void, ClientError>) -> Void) {
         let request = RemoveRaftVoterRequest {
             $0.clusterId = nil
             $0.voterId = voter.node.rawValue
@@ -66,9 +64,7 @@ extension Admin {
     }
 
     /// Describes the quorum. Any broker forwards the request to the leader.
-    package func describeQuorum(
-        deadline: Instant, completion: @escaping (Result<QuorumDescription, ClientError>) -> Void
-    ) {
+    package func describeQuorum(completion: @escaping (Result<QuorumDescription, ClientError>) -> Void) {
         let request = DescribeQuorumRequest {
             $0.topics = [
                 DescribeQuorumRequest.TopicData {

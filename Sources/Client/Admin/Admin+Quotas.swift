@@ -1,6 +1,6 @@
 // Quotas of clients (KIP-546).
 
-package import Basics
+internal import Basics
 internal import Environment
 internal import WireProtocol
 
@@ -14,7 +14,7 @@ package struct QuotaInfo: Sendable {
 
 extension Admin {
     /// Lists all quotas.
-    package func listQuotas(deadline: Instant, completion: @escaping (Result<[QuotaInfo], ClientError>) -> Void) {
+    package func listQuotas(completion: @escaping (Result<[QuotaInfo], ClientError>) -> Void) {
         client.request(DescribeClientQuotasRequest(), to: .any, deadline: deadline) { result in
             completion(
                 result.flatMap { response in
@@ -33,7 +33,7 @@ extension Admin {
 
     /// Sets the limits in `values` for the entity with `names`, and removes those that are nil.
     package func alterQuotas(
-        of names: [String: String?], _ values: [String: Double?], deadline: Instant,
+        of names: [String: String?], _ values: [String: Double?],
         completion: @escaping (Result<Void, ClientError>) -> Void
     ) {
         let request = AlterClientQuotasRequest {

@@ -36,9 +36,7 @@ package struct FolderMove: Hashable, Sendable {
 extension Admin {
     /// Starts to move a replica to another log directory of its broker (KIP-113). The error REPLICA_NOT_AVAILABLE means that the
     /// broker has no replica yet and will create it in that directory.
-    package func moveReplica(
-        _ move: FolderMove, deadline: Instant, completion: @escaping (Result<Void, ClientError>) -> Void
-    ) {
+    package func moveReplica(_ move: FolderMove, completion: @escaping (Result<Void, ClientError>) -> Void) {
         let request = AlterReplicaLogDirsRequest {
             $0.dirs = [
                 AlterReplicaLogDirsRequest.AlterReplicaLogDir {
@@ -64,13 +62,13 @@ extension Admin {
     /// Starts reassignments to `replicas`, with the preferred leader first. Nil cancels the reassignment of a partition.
     /// `changesFactor` allows another number of replicas.
     package func reassign(
-        _ targets: [(partition: TopicPartition, replicas: [NodeId]?)], changesFactor: Bool = true, deadline: Instant,
+        _ targets: [(partition: TopicPartition, replicas: [NodeId]?)], changesFactor: Bool = true,
         completion: @escaping (Result<[PartitionOutcome], ClientError>) -> Void
     ) {
         guard !targets.isEmpty else { return completion(.success([])) }
         let replicas = Dictionary(targets.map { ($0.partition, $0.replicas) }) { _, last in last }
         let request = AlterPartitionReassignmentsRequest {
-            $0.timeoutMs = milliseconds(until: deadline)
+            $0.timeoutMs = remainingMilliseconds
             $0.allowReplicationFactorChange = changesFactor
             $0.topics = byTopic(targets.map(\.partition)).map { topic in
                 AlterPartitionReassignmentsRequest.ReassignableTopic {
@@ -84,7 +82,7 @@ extension Admin {
                 }
             }
         }
-        retrying(request, to: { _ in .controller }, deadline: deadline, code: \.errorCode) { result in
+        retrying(request, to: { _ in .controller }, code: \.errorCode) { result in
             completion(
                 result.flatMap { response in
                     if let error = Self.error(response.errorCode, "reassignments", response.errorMessage) { return .failure(error) }
@@ -93,25 +91,20 @@ extension Admin {
         }
     }
 
-    private static func outcomes(
-        _ topic: AlterPartitionReassignmentsResponse.ReassignableTopicResponse
-    ) -> [PartitionOutcome] {
+    private static func outcomes(_ topic: AlterPartitionReassignmentsResponse.ReassignableTopicResponse) -> [PartitionOutcome] {
         topic.partitions.map { item in
             let partition = TopicPartition(topic.name, item.partitionIndex)
-            return PartitionOutcome(
-                partition: partition, error: error(item.errorCode, "\(partition)", item.errorMessage))
+            return PartitionOutcome(partition: partition, error: error(item.errorCode, "\(partition)", item.errorMessage))
         }
     }
 
     /// Returns the ongoing reassignments, by partition.
-    package func listReassignments(
-        deadline: Instant, completion: @escaping (Result<[OngoingReassignment], ClientError>) -> Void
-    ) {
+    package func listReassignments(completion: @escaping (Result<[OngoingReassignment], ClientError>) -> Void) {
         let request = ListPartitionReassignmentsRequest {
-            $0.timeoutMs = milliseconds(until: deadline)
+            $0.timeoutMs = remainingMilliseconds
             $0.topics = nil
         }
-        retrying(request, to: { _ in .controller }, deadline: deadline, code: \.errorCode) { result in
+        retrying(request, to: { _ in .controller }, code: \.errorCode) { result in
             completion(
                 result.flatMap { response in
                     if let error = Self.error(response.errorCode, "reassignments", response.errorMessage) { return .failure(error) }

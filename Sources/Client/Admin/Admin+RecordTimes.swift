@@ -10,7 +10,7 @@ extension Admin {
     /// Returns the timestamp of the first record at or after each offset; nil if only markers of transactions follow. Partitions that
     /// cannot be read are left out.
     package func recordTimes(
-        _ offsets: [(partition: TopicPartition, offset: Offset)], deadline: Instant,
+        _ offsets: [(partition: TopicPartition, offset: Offset)],
         completion: @escaping ([TopicPartition: Timestamp?]) -> Void
     ) {
         let client = client

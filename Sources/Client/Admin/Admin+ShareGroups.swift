@@ -15,9 +15,7 @@ package struct ShareOffset: Hashable, Sendable {
 
 extension Admin {
     /// Returns a share group with its members.
-    func describeShareGroup(
-        _ link: CoordinatorClient, deadline: Instant, completion: @escaping (Result<DescribedGroup, ClientError>) -> Void
-    ) {
+    func describeShareGroup(_ link: CoordinatorClient, completion: @escaping (Result<DescribedGroup, ClientError>) -> Void) {
         let request = ShareGroupDescribeRequest { $0.groupIds = [link.key] }
         let code: (ShareGroupDescribeResponse) -> ErrorCode = { $0.groups.first?.errorCode ?? .none }
         link.send(request, deadline: deadline, code: code) { result in
@@ -33,9 +31,7 @@ extension Admin {
     }
 
     /// Returns how far a share group has come, in all partitions that it reads.
-    package func shareOffsets(
-        _ link: CoordinatorClient, deadline: Instant, completion: @escaping (Result<[ShareOffset], ClientError>) -> Void
-    ) {
+    package func shareOffsets(_ link: CoordinatorClient, completion: @escaping (Result<[ShareOffset], ClientError>) -> Void) {
         let request = DescribeShareGroupOffsetsRequest {
             $0.groups = [
                 DescribeShareGroupOffsetsRequest.DescribeShareGroupOffsetsRequestGroup {
@@ -73,7 +69,7 @@ extension Admin {
 
     /// Sets the offsets where a share group without members continues. It gets all records from there on, also finished ones.
     package func alterShareOffsets(
-        _ link: CoordinatorClient, _ offsets: [(TopicPartition, Offset)], deadline: Instant,
+        _ link: CoordinatorClient, _ offsets: [(TopicPartition, Offset)],
         completion: @escaping (Result<[OffsetOutcome], ClientError>) -> Void
     ) {
         let request = AlterShareGroupOffsetsRequest {
@@ -108,7 +104,7 @@ extension Admin {
 
     /// Deletes the offsets of topics from a share group without members.
     package func deleteShareOffsets(
-        _ link: CoordinatorClient, topics: [String], deadline: Instant,
+        _ link: CoordinatorClient, topics: [String],
         completion: @escaping (Result<[Outcome], ClientError>) -> Void
     ) {
         let request = DeleteShareGroupOffsetsRequest {

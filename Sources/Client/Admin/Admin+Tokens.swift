@@ -20,7 +20,7 @@ package struct DelegationTokenInfo: Sendable {
 extension Admin {
     /// Makes a token; without an `owner` for the user of this client.
     package func createToken(
-        owner: Principal?, renewers: [Principal], lifeMax: Duration?, deadline: Instant,
+        owner: Principal?, renewers: [Principal], lifeMax: Duration?,
         completion: @escaping (Result<DelegationTokenInfo, ClientError>) -> Void
     ) {
         let request = CreateDelegationTokenRequest {
@@ -49,7 +49,7 @@ extension Admin {
     }
 
     /// Lists the tokens that the user of this client may see.
-    package func listTokens(deadline: Instant, completion: @escaping (Result<[DelegationTokenInfo], ClientError>) -> Void) {
+    package func listTokens(completion: @escaping (Result<[DelegationTokenInfo], ClientError>) -> Void) {
         client.request(DescribeDelegationTokenRequest { $0.owners = nil }, to: .any, deadline: deadline) { result in
             completion(
                 result.flatMap { response in
@@ -69,7 +69,7 @@ extension Admin {
 
     /// Renews the token with this secret for `period`; nil for the broker's default. Returns the new expiry time.
     package func renewToken(
-        _ secret: [UInt8], for period: Duration?, deadline: Instant,
+        _ secret: [UInt8], for period: Duration?,
         completion: @escaping (Result<Timestamp, ClientError>) -> Void
     ) {
         let request = RenewDelegationTokenRequest {
@@ -83,7 +83,7 @@ extension Admin {
 
     /// Lets the token with this secret expire after `period`; nil for now. Returns the new expiry time.
     package func expireToken(
-        _ secret: [UInt8], after period: Duration?, deadline: Instant,
+        _ secret: [UInt8], after period: Duration?,
         completion: @escaping (Result<Timestamp, ClientError>) -> Void
     ) {
         let request = ExpireDelegationTokenRequest {

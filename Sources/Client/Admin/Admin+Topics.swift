@@ -22,15 +22,15 @@ package struct NewTopic: Sendable {
 extension Admin {
     /// Creates topics. The outcomes contain the error of each topic that was not created.
     package func createTopics(
-        _ topics: [NewTopic], validateOnly: Bool = false, deadline: Instant,
+        _ topics: [NewTopic], validateOnly: Bool = false,
         completion: @escaping (Result<[Outcome], ClientError>) -> Void
     ) {
         let request = CreateTopicsRequest {
-            $0.timeoutMs = milliseconds(until: deadline)
+            $0.timeoutMs = remainingMilliseconds
             $0.validateOnly = validateOnly
             $0.topics = topics.map(Self.creatable)
         }
-        retrying(request, to: { _ in .controller }, deadline: deadline) { response in
+        retrying(request, to: { _ in .controller }) { response in
             Self.retriable(response.topics.map(\.errorCode))
         } completion: { result in
             completion(
@@ -63,15 +63,13 @@ extension Admin {
     }
 
     /// Deletes topics by name.
-    package func deleteTopics(
-        _ names: [String], deadline: Instant, completion: @escaping (Result<[Outcome], ClientError>) -> Void
-    ) {
+    package func deleteTopics(_ names: [String], completion: @escaping (Result<[Outcome], ClientError>) -> Void) {
         let request = DeleteTopicsRequest {
             $0.topicNames = names
             $0.topics = names.map { name in DeleteTopicsRequest.DeleteTopicState { $0.name = name } }
-            $0.timeoutMs = milliseconds(until: deadline)
+            $0.timeoutMs = remainingMilliseconds
         }
-        retrying(request, to: { _ in .controller }, deadline: deadline) { response in
+        retrying(request, to: { _ in .controller }) { response in
             Self.retriable(response.responses.map(\.errorCode), but: .unknownTopicOrPartition)
         } completion: { result in
             completion(
@@ -86,11 +84,11 @@ extension Admin {
 
     /// Increases the number of partitions of a topic to `count`.
     package func createPartitions(
-        of topic: String, count: Int32, validateOnly: Bool = false, deadline: Instant,
+        of topic: String, count: Int32, validateOnly: Bool = false,
         completion: @escaping (Result<Outcome, ClientError>) -> Void
     ) {
         let request = CreatePartitionsRequest {
-            $0.timeoutMs = milliseconds(until: deadline)
+            $0.timeoutMs = remainingMilliseconds
             $0.validateOnly = validateOnly
             $0.topics = [
                 CreatePartitionsRequest.CreatePartitionsTopic {
@@ -100,7 +98,7 @@ extension Admin {
                 }
             ]
         }
-        retrying(request, to: { _ in .controller }, deadline: deadline) { response in
+        retrying(request, to: { _ in .controller }) { response in
             Self.retriable(response.results.map(\.errorCode), but: .unknownTopicOrPartition)
         } completion: { result in
             completion(
@@ -114,18 +112,14 @@ extension Admin {
     }
 
     /// Returns all topics with their partitions, sorted by name.
-    package func listTopics(
-        deadline: Instant, completion: @escaping (Result<[TopicInfo], ClientError>) -> Void
-    ) {
+    package func listTopics(completion: @escaping (Result<[TopicInfo], ClientError>) -> Void) {
         client.refreshMetadata(topics: nil, deadline: deadline) { result in
             completion(result.map { metadata in metadata.topicNames.compactMap { metadata[$0] } })
         }
     }
 
     /// Returns topics in the order of `names`. A topic that does not exist has an `error`.
-    package func describeTopics(
-        _ names: [String], deadline: Instant, completion: @escaping (Result<[TopicInfo], ClientError>) -> Void
-    ) {
+    package func describeTopics(_ names: [String], completion: @escaping (Result<[TopicInfo], ClientError>) -> Void) {
         let client = client
         client.refreshMetadata(topics: names, deadline: deadline) { result in
             // Some brokers learn of a topic or its deletion later than others.
@@ -134,7 +128,7 @@ extension Admin {
                 return completion(result.map { metadata in names.compactMap { metadata[$0] } })
             }
             _ = client.loop.schedule(at: client.loop.now + .milliseconds(100)) {
-                describeTopics(names, deadline: deadline, completion: completion)
+                describeTopics(names, completion: completion)
             }
         }
     }

@@ -38,14 +38,14 @@ extension Admin {
     /// Returns the transactional ids of the whole cluster, sorted. An empty list of states stands for all. `age` leaves out
     /// transactions that are open for less time.
     package func listTransactions(
-        states: [String] = [], age: Duration? = nil, deadline: Instant,
+        states: [String] = [], age: Duration? = nil,
         completion: @escaping (Result<[ListedTransactionalId], ClientError>) -> Void
     ) {
         let request = ListTransactionsRequest {
             $0.stateFilters = states
             $0.durationFilter = age?.wholeMilliseconds ?? -1
         }
-        onAllBrokers(request, code: \.errorCode, deadline: deadline) { result in
+        onAllBrokers(request, code: \.errorCode) { result in
             completion(
                 result.map { responses in
                     responses.flatMap { node, response in
@@ -61,7 +61,7 @@ extension Admin {
 
     /// Describes the transactional id that `link` leads to.
     package func describeTransaction(
-        _ link: CoordinatorClient, deadline: Instant, completion: @escaping (Result<DescribedTransaction, ClientError>) -> Void
+        _ link: CoordinatorClient, completion: @escaping (Result<DescribedTransaction, ClientError>) -> Void
     ) {
         let request = DescribeTransactionsRequest { $0.transactionalIds = [link.key] }
         let code = { (response: DescribeTransactionsResponse) in response.transactionStates.first?.errorCode ?? .none }
@@ -86,9 +86,7 @@ extension Admin {
     }
 
     /// Aborts the open transaction of the id that `link` leads to, by a new producer that takes its place.
-    package func fenceProducer(
-        _ link: CoordinatorClient, deadline: Instant, completion: @escaping (Result<Void, ClientError>) -> Void
-    ) {
+    package func fenceProducer(_ link: CoordinatorClient, completion: @escaping (Result<Void, ClientError>) -> Void) {
         let request = InitProducerIdRequest {
             $0.transactionalId = link.key
             $0.transactionTimeoutMs = 1
@@ -107,16 +105,16 @@ extension Admin {
 
     /// Returns the transactions that are open in partitions, by their leaders.
     package func openTransactions(
-        in partitions: [TopicPartition], deadline: Instant,
+        in partitions: [TopicPartition],
         completion: @escaping (Result<[OpenTransaction], ClientError>) -> Void
     ) {
-        followingLeaders(of: Set(partitions.map(\.topic)).sorted(), deadline: deadline, completion: completion) { done in
-            describeProducers(in: partitions, deadline: deadline, completion: done)
+        followingLeaders(of: Set(partitions.map(\.topic)).sorted(), completion: completion) { done in
+            describeProducers(in: partitions, completion: done)
         }
     }
 
     private func describeProducers(
-        in partitions: [TopicPartition], deadline: Instant,
+        in partitions: [TopicPartition],
         completion: @escaping (Result<[OpenTransaction], ClientError>) -> Void
     ) {
         let leaders = Dictionary(grouping: partitions) { client.metadata.leader(of: $0) ?? .none }
@@ -156,18 +154,14 @@ extension Admin {
     }
 
     /// Writes the marker that aborts a transaction in one partition. The other partitions keep theirs.
-    package func abort(
-        _ transaction: OpenTransaction, deadline: Instant, completion: @escaping (Result<Void, ClientError>) -> Void
-    ) {
+    package func abort(_ transaction: OpenTransaction, completion: @escaping (Result<Void, ClientError>) -> Void) {
         let partition = transaction.partition
-        followingLeaders(of: [partition.topic], deadline: deadline, completion: completion) { done in
-            writeAbort(transaction, deadline: deadline, completion: done)
+        followingLeaders(of: [partition.topic], completion: completion) { done in
+            writeAbort(transaction, completion: done)
         }
     }
 
-    private func writeAbort(
-        _ transaction: OpenTransaction, deadline: Instant, completion: @escaping (Result<Void, ClientError>) -> Void
-    ) {
+    private func writeAbort(_ transaction: OpenTransaction, completion: @escaping (Result<Void, ClientError>) -> Void) {
         let partition = transaction.partition
         let request = WriteTxnMarkersRequest {
             $0.markers = [

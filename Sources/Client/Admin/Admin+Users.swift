@@ -1,6 +1,6 @@
 // Users with passwords (KIP-554).
 
-package import Basics
+internal import Basics
 internal import Bytes
 internal import Environment
 internal import WireProtocol
@@ -29,7 +29,7 @@ package struct NewPassword: Sendable {
 
 extension Admin {
     /// Lists all users, with an entry for each mechanism.
-    package func listUsers(deadline: Instant, completion: @escaping (Result<[UserInfo], ClientError>) -> Void) {
+    package func listUsers(completion: @escaping (Result<[UserInfo], ClientError>) -> Void) {
         client.request(DescribeUserScramCredentialsRequest { $0.users = nil }, to: .any, deadline: deadline) { result in
             completion(
                 result.flatMap { response in
@@ -48,7 +48,7 @@ extension Admin {
 
     /// Sets the password of `user` for each mechanism in `passwords`, and removes it for those in `removed`.
     package func alterUser(
-        _ user: String, passwords: [NewPassword], removed: [Int8], deadline: Instant,
+        _ user: String, passwords: [NewPassword], removed: [Int8],
         completion: @escaping (Result<Void, ClientError>) -> Void
     ) {
         let request = AlterUserScramCredentialsRequest {

@@ -4,16 +4,19 @@
 // Results are in the order of the parameters. If the broker rejects one item, only that item has an error. The whole operation
 // fails when there is no response. Topics are in `Admin+Topics`, configurations in `Admin+Configs`, offsets in `Admin+Offsets`.
 
-internal import Basics
+package import Basics
 internal import Channel
 internal import Environment
 internal import WireProtocol
 
-/// The administrative operations of a client.
+/// The administrative operations of a client, which end at the same deadline.
 package struct Admin {
     package let client: ClusterClient
+    package let deadline: Instant
 
-    package init(_ client: ClusterClient) { self.client = client }
+    package init(_ client: ClusterClient, deadline: Instant) { (self.client, self.deadline) = (client, deadline) }
+
+    package init(_ client: ClusterClient, timeout: Duration) { self.init(client, deadline: client.loop.now + timeout) }
 
     /// The result for one named item.
     package struct Outcome: Hashable, Sendable {
@@ -21,8 +24,8 @@ package struct Admin {
         package var error: ClientError?
     }
 
-    /// The `timeoutMs` of a request for an operation with this deadline.
-    func milliseconds(until deadline: Instant) -> Int32 {
+    /// The `timeoutMs` of a request.
+    var remainingMilliseconds: Int32 {
         Int32(clamping: max(1, (deadline - client.loop.now).wholeMilliseconds))
     }
 
@@ -35,7 +38,7 @@ package struct Admin {
     /// Sends a request, and repeats it until the deadline while `code` returns a retriable error. If the throttle time of a quota
     /// ends after the deadline, `completion` gets the response with the error.
     func retrying<Request: RequestMessage>(
-        _ request: Request, to destination: @escaping (ClusterClient) -> Destination, deadline: Instant,
+        _ request: Request, to destination: @escaping (ClusterClient) -> Destination,
         code codeOf: @escaping (Request.Response) -> ErrorCode?,
         completion: @escaping (Result<Request.Response, ClientError>) -> Void
     ) {
@@ -46,8 +49,7 @@ package struct Admin {
             guard next + .milliseconds(100) < deadline else { return completion(result) }
             _ = client.loop.schedule(at: next) {
                 client.refreshMetadata(topics: [], deadline: deadline) { _ in
-                    Admin(client).retrying(
-                        request, to: destination, deadline: deadline, code: codeOf, completion: completion)
+                    retrying(request, to: destination, code: codeOf, completion: completion)
                 }
             }
         }
@@ -55,7 +57,7 @@ package struct Admin {
 
     /// Makes an operation again, with new metadata of `topics`, while it fails since a partition has another leader.
     func followingLeaders<Value>(
-        of topics: [String], deadline: Instant, completion: @escaping (Result<Value, ClientError>) -> Void,
+        of topics: [String], completion: @escaping (Result<Value, ClientError>) -> Void,
         _ operation: @escaping (@escaping (Result<Value, ClientError>) -> Void) -> Void
     ) {
         let client = client
@@ -65,7 +67,7 @@ package struct Admin {
             }
             _ = client.loop.schedule(at: client.loop.now + .milliseconds(100)) {
                 client.refreshMetadata(topics: topics, deadline: deadline) { _ in
-                    followingLeaders(of: topics, deadline: deadline, completion: completion, operation)
+                    followingLeaders(of: topics, completion: completion, operation)
                 }
             }
         }
@@ -73,7 +75,7 @@ package struct Admin {
 
     /// Sends a request to all brokers, and returns their responses. Fails with the first error of a broker.
     func onAllBrokers<Request: RequestMessage>(
-        _ request: Request, code: KeyPath<Request.Response, ErrorCode>, deadline: Instant,
+        _ request: Request, code: KeyPath<Request.Response, ErrorCode>,
         completion: @escaping (Result<[(NodeId, Request.Response)], ClientError>) -> Void
     ) {
         client.refreshMetadata(topics: [], deadline: deadline) { result in
@@ -83,7 +85,7 @@ package struct Admin {
             var failure: ClientError?
             if missing == 0 { return completion(.success([])) }
             for broker in metadata.brokers {
-                retrying(request, to: { _ in .node(broker.id) }, deadline: deadline, code: { $0[keyPath: code] }) { result in
+                retrying(request, to: { _ in .node(broker.id) }, code: { $0[keyPath: code] }) { result in
                     switch result {
                     case .failure(let error): failure = failure ?? error
                     case .success(let response) where response[keyPath: code].isError:

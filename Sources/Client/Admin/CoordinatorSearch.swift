@@ -1,20 +1,18 @@
 // Checks whether a group has a coordinator, and finds the reason if it has none: a member would wait forever.
 
-package import Basics
+internal import Basics
 internal import Environment
 internal import WireProtocol
 
 extension Admin {
     /// Waits until `group` has a coordinator. The error at the deadline contains the reason, if it is known.
-    package func findCoordinator(
-        of group: String, deadline: Instant, completion: @escaping (Result<Void, ClientError>) -> Void
-    ) {
+    package func findCoordinator(of group: String, completion: @escaping (Result<Void, ClientError>) -> Void) {
         let request = FindCoordinatorRequest {
             $0.key = group
             $0.coordinatorKeys = [group]
         }
         let code = { (response: FindCoordinatorResponse) in response.coordinators.first?.errorCode ?? response.errorCode }
-        retrying(request, to: { _ in .any }, deadline: deadline, code: code) { result in
+        retrying(request, to: { _ in .any }, code: code) { result in
             switch result {
             case .failure(let error): completion(.failure(error))
             case .success(let response) where !code(response).isError: completion(.success(()))
@@ -33,7 +31,7 @@ extension Admin {
     private func missingBrokers(_ completion: @escaping (String?) -> Void) {
         guard let broker = client.metadata.brokers.first else { return completion(nil) }
         let count = client.metadata.brokers.count
-        describeConfigs(.broker(broker.id), deadline: client.loop.now + .seconds(2)) { result in
+        Admin(client, timeout: .seconds(2)).describeConfigs(.broker(broker.id)) { result in
             let key = "offsets.topic.replication.factor"
             let value = ((try? result.get()) ?? []).first { $0.name == key }?.value
             guard let value, let factor = Int(value), factor > count else { return completion(nil) }

@@ -24,6 +24,6 @@ extension WaitingClient {
     }
 
     package func offsets(_ specs: [(TopicPartition, OffsetSpec)]) throws(ClientError) -> [FoundOffset] {
-        try ask { admin, deadline, done in admin.listOffsets(specs, readsCommitted: false, deadline: deadline, completion: done) }
+        try ask { $0.listOffsets(specs, readsCommitted: false, completion: $1) }
     }
 }

@@ -62,9 +62,7 @@ extension WaitingClient {
     }
 
     /// The topics that will keep their records for a shorter time or up to a smaller size, by what will count.
-    private func shortened(
-        _ resource: ConfigResource, by changes: [ConfigChange]
-    ) throws(ClientError) -> [Retention: [String]] {
+    private func shortened(_ resource: ConfigResource, by changes: [ConfigChange]) throws(ClientError) -> [Retention: [String]] {
         switch resource {
         case .topic(let topic):
             guard changes.contains(where: { Retention.keys.contains($0.name) }) else { return [:] }
@@ -81,9 +79,7 @@ extension WaitingClient {
     /// The topics that have no settings of their own where `changes` of the brokers' ones shorten them.
     private func shortened(by changes: [ConfigChange], of node: NodeId?) throws(ClientError) -> [Retention: [String]] {
         guard let described = node == nil ? try firstBroker : node else { return [:] }
-        let entries: [ConfigEntry] = try ask { admin, deadline, done in
-            admin.describeConfigs(.broker(described), deadline: deadline, completion: done)
-        }
+        let entries: [ConfigEntry] = try ask { $0.describeConfigs(.broker(described), completion: $1) }
         // The sources of the protocol: that of one broker hides that of all, and this one the file and the default.
         let source: Int8 = node == nil ? 3 : 2
         var (present, next): ([String: String], [String: String]) = ([:], [:])
@@ -93,13 +89,11 @@ extension WaitingClient {
             for change in changes where change.name == entry.name { layers[source] = change.value(after: present[entry.name]) }
             next[entry.name] = layers.min { $0.key < $1.key }?.value
         }
-        let topics: [TopicInfo] = try ask { admin, deadline, done in admin.listTopics(deadline: deadline, completion: done) }
+        let topics: [TopicInfo] = try ask { $0.listTopics(completion: $1) }
         var found: [Retention: [String]] = [:]
         for start in stride(from: 0, to: topics.count, by: 500) {
             let part = topics[start..<min(start + 500, topics.count)].map { ConfigResource.topic($0.name) }
-            let settings: [String: [ConfigEntry]] = try ask { admin, deadline, done in
-                admin.configs(part, keys: Retention.keys.sorted(), deadline: deadline, completion: done)
-            }
+            let settings: [String: [ConfigEntry]] = try ask { $0.configs(part, keys: Retention.keys.sorted(), completion: $1) }
             for (topic, entries) in settings {
                 let own = Dictionary(
                     entries.compactMap { entry in entry.sourceName == "topic" ? entry.value.map { (entry.name, $0) } : nil }
@@ -113,17 +107,13 @@ extension WaitingClient {
 
     private var firstBroker: NodeId? {
         get throws(ClientError) {
-            let cluster: ClusterDescription = try ask { admin, deadline, done in
-                admin.describeCluster(deadline: deadline, completion: done)
-            }
+            let cluster: ClusterDescription = try ask { $0.describeCluster(completion: $1) }
             return cluster.brokers.map(\.id).min()
         }
     }
 
     private func values(of resource: ConfigResource) throws(ClientError) -> [String: String] {
-        let entries: [ConfigEntry] = try ask { admin, deadline, done in
-            admin.describeConfigs(resource, deadline: deadline, completion: done)
-        }
+        let entries: [ConfigEntry] = try ask { $0.describeConfigs(resource, completion: $1) }
         return Dictionary(entries.compactMap { entry in entry.value.map { (entry.name, $0) } }) { first, _ in first }
     }
 
@@ -141,25 +131,20 @@ extension WaitingClient {
     }
 
     private func loss(of topics: [String], by retention: Retention, _ now: Timestamp) throws(ClientError) -> RetentionLoss {
-        let described: [TopicInfo] = try ask { admin, deadline, done in
-            admin.describeTopics(topics, deadline: deadline, completion: done)
-        }
+        let described: [TopicInfo] = try ask { $0.describeTopics(topics, completion: $1) }
         let partitions = described.flatMap { topic in topic.partitions.map { TopicPartition(topic.name, $0.partition) } }
         // Brokers look for old records every five minutes by default. What will be too old then goes, too.
         let nextCheck = now.milliseconds + 300_000
         let oldest = retention.time.map { Timestamp(milliseconds: max(0, nextCheck - $0)) }
         let specs: [OffsetSpec] = [.start, .end] + (oldest.map { [.time($0)] } ?? [])
-        let found: [FoundOffset] = try ask { admin, deadline, done in
+        let found: [FoundOffset] = try ask { admin, done in
             let requested = partitions.flatMap { partition in specs.map { (partition, $0) } }
-            admin.listOffsets(requested, readsCommitted: false, deadline: deadline, completion: done)
+            admin.listOffsets(requested, readsCommitted: false, completion: done)
         }
         let sizes: [ReplicaSize] =
             retention.bytes == nil
             ? []
-            : call { client, done in
-                let admin = Admin(client)
-                admin.sizes(of: described, deadline: client.loop.now + .seconds(5), completion: done)
-            }
+            : call { Admin($0, timeout: .seconds(5)).sizes(of: described, completion: $1) }
         let offsets = Dictionary(grouping: found.filter { $0.error == nil }, by: \.partition)
         let bytes = Dictionary(sizes.map { ($0.partition, $0.bytes) }) { first, _ in first }
         var loss = RetentionLoss()

@@ -1,32 +1,28 @@
 // Topics that brokers create for a producer (`auto.create.topics.enable`).
 
-package import Basics
+internal import Basics
 internal import Environment
 internal import WireProtocol
 
 extension Admin {
     /// Lets the broker create `topic` if it allows that, and returns the topic when it exists. Fails with the error of an unknown
     /// topic if the broker does not allow it.
-    package func createAutomatically(
-        _ topic: String, deadline: Instant, completion: @escaping (Result<TopicInfo, ClientError>) -> Void
-    ) {
+    package func createAutomatically(_ topic: String, completion: @escaping (Result<TopicInfo, ClientError>) -> Void) {
         let unknown = ClientError.refused(.unknownTopicOrPartition, "topic '\(topic.printable)'", nil)
         client.refreshMetadata(topics: [], deadline: deadline) { [self] result in
             guard case .success(let metadata) = result, let broker = metadata.brokers.first else {
                 return completion(.failure(result.failure ?? unknown))
             }
-            describeConfigs(.broker(broker.id), deadline: min(deadline, client.loop.now + .seconds(2))) { result in
+            Admin(client, deadline: min(deadline, client.loop.now + .seconds(2))).describeConfigs(.broker(broker.id)) { result in
                 let entries = (try? result.get()) ?? []
                 let allowed = entries.first { $0.name == "auto.create.topics.enable" }?.value
                 guard allowed != "false" else { return completion(.failure(unknown)) }
-                request(topic, deadline, completion)
+                request(topic, completion)
             }
         }
     }
 
-    private func request(
-        _ topic: String, _ deadline: Instant, _ completion: @escaping (Result<TopicInfo, ClientError>) -> Void
-    ) {
+    private func request(_ topic: String, _ completion: @escaping (Result<TopicInfo, ClientError>) -> Void) {
         let request = MetadataRequest {
             $0.topics = [MetadataRequest.MetadataRequestTopic { $0.name = topic }]
             $0.allowAutoTopicCreation = true

@@ -205,8 +205,8 @@ extension Consumer {
         guard let wanted = assigned[key]?.position else { return }
         assigned[key]?.isInFlight = true
         let specs: [OffsetSpec] = [.start, .end]
-        let admin = Admin(client)
-        admin.listOffsets(specs.map { (key, $0) }, readsCommitted: settings.readsCommitted, deadline: loop.now + .seconds(30)) {
+        let admin = Admin(client, timeout: .seconds(30))
+        admin.listOffsets(specs.map { (key, $0) }, readsCommitted: settings.readsCommitted) {
             [self] result in
             guard var state = assigned[key], !isClosed else { return }
             state.isInFlight = false

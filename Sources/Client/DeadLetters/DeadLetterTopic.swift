@@ -71,19 +71,15 @@ package struct DeadLetterTopic: Sendable {
 
     package init(_ name: String, _ client: some WaitingClient) throws(ClientError) {
         self.name = name
-        let info: TopicInfo = try client.ask { admin, deadline, done in
-            admin.client.topic(name, deadline: deadline, completion: done)
-        }
+        let info: TopicInfo = try client.ask { admin, done in admin.client.topic(name, deadline: admin.deadline, completion: done) }
         let all = info.partitions.map { TopicPartition(name, $0.partition) }
         let specs = all.flatMap { [($0, OffsetSpec.start), ($0, OffsetSpec.end)] }
-        let offsets: [FoundOffset] = try client.ask { admin, deadline, done in
-            admin.listOffsets(specs, readsCommitted: true, deadline: deadline, completion: done)
-        }
+        let offsets: [FoundOffset] = try client.ask { $0.listOffsets(specs, readsCommitted: true, completion: $1) }
         if let error = offsets.lazy.compactMap(\.error).first { throw error }
         let link = client.link(toGroup: RedriveGroup.name(of: name))
         defer { link.confinement.post { link.value.close() } }
-        let committed: [CommittedOffset] = try client.ask { admin, deadline, done in
-            admin.fetchOffsets(link.value, partitions: nil, requireStable: true, deadline: deadline, completion: done)
+        let committed: [CommittedOffset] = try client.ask {
+            $0.fetchOffsets(link.value, partitions: nil, requireStable: true, completion: $1)
         }
         partitions = all.map { partition in
             func offset(_ spec: OffsetSpec) -> Offset {

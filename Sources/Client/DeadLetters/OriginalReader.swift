@@ -56,8 +56,8 @@ package struct OriginalReader {
             place = places.remove(at: index)
         } else {
             places.removeAll { $0.partition == partition }
-            let result: Result<[FetchedRecords], ClientError> = client.result { admin, deadline, done in
-                admin.fetchRecords([(partition, offset)], bytesMax: 1 << 20, deadline: deadline, completion: done)
+            let result: Result<[FetchedRecords], ClientError> = client.result {
+                $0.fetchRecords([(partition, offset)], bytesMax: 1 << 20, completion: $1)
             }
             if case .failure(.refused(.offsetOutOfRange, _)) = result { return nil }
             guard let fetched = try result.get().first else { return nil }

@@ -113,7 +113,7 @@ package struct RedriveRun {
         if let known = topics[topic] { return known }
         let info: TopicInfo
         do throws(ClientError) {
-            info = try client.ask { admin, deadline, done in admin.client.topic(topic, deadline: deadline, completion: done) }
+            info = try client.ask { admin, done in admin.client.topic(topic, deadline: admin.deadline, completion: done) }
         } catch .refused(.unknownTopicOrPartition, _) {
             throw Problem.missingTopic(letter, topic)
         }
@@ -143,8 +143,8 @@ private struct RedriveWriter {
         let chosen = settings
         let producer = client.call { client, done in done(Confined(Producer(client, chosen), to: client.loop)) }
         self.producer = producer
-        let result: Result<Bool, ClientError> = client.result { _, deadline, done in
-            producer.value.beginTransactions(deadline: deadline) { done($0.map { true }) }
+        let result: Result<Bool, ClientError> = client.result { admin, done in
+            producer.value.beginTransactions(deadline: admin.deadline) { done($0.map { true }) }
         }
         guard case .failure(let error) = result else { return }
         close()
@@ -161,21 +161,22 @@ private struct RedriveWriter {
     /// Writes the records with the marks of their dead letters. Returns where the last one lies.
     func write(_ records: [RedrivenRecord], _ letters: DeadLetterTopic.Partition) throws(ClientError) -> Delivery? {
         let (producer, link) = (producer, link)
-        let result: Result<Delivery?, ClientError> = client.result { _, deadline, done in
+        let result: Result<Delivery?, ClientError> = client.result { admin, done in
             var last: Delivery?
             for record in records {
                 producer.value.send(record.record, to: record.topic) { result in last = (try? result.get()) ?? last }
             }
             producer.value.addOffsets(
-                [letters.partition: letters.redriven], metadata: letters.marks, of: link.value, member: nil, deadline: deadline
+                [letters.partition: letters.redriven], metadata: letters.marks, of: link.value, member: nil,
+                deadline: admin.deadline
             ) { result in
                 if case .failure(let error) = result { return done(.failure(error)) }
-                producer.value.commitTransaction(deadline: deadline) { done($0.map { last }) }
+                producer.value.commitTransaction(deadline: admin.deadline) { done($0.map { last }) }
             }
         }
         guard case .failure(let error) = result else { return try result.get() }
-        let _: Result<Bool, ClientError> = client.result { _, deadline, done in
-            producer.value.abortTransaction(deadline: deadline) { done($0.map { true }) }
+        let _: Result<Bool, ClientError> = client.result { admin, done in
+            producer.value.abortTransaction(deadline: admin.deadline) { done($0.map { true }) }
         }
         throw error
     }

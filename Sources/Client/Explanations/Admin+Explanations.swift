@@ -76,7 +76,7 @@ extension Admin {
     /// Requests from each broker a configuration resource that only Martlet has. Brokers that do not respond, and those of Apache
     /// Kafka, are left out. Fails if the client lacks the right.
     func explanations(
-        deadline: Instant, of resource: @escaping (NodeId) -> ConfigResource,
+        of resource: @escaping (NodeId) -> ConfigResource,
         completion: @escaping (Result<[(broker: NodeId, entries: [ConfigEntry])], ClientError>) -> Void
     ) {
         client.refreshMetadata(topics: [], deadline: deadline) { result in
@@ -85,7 +85,7 @@ extension Admin {
             var found: [(broker: NodeId, entries: [ConfigEntry])] = []
             var rejection: ClientError?
             for broker in metadata.brokers {
-                describeConfigs(resource(broker.id), deadline: deadline) { result in
+                describeConfigs(resource(broker.id)) { result in
                     switch result {
                     case .success(let entries): found.append((broker.id, entries))
                     case .failure(let error): if error.isMissingRight { rejection = error }
@@ -99,8 +99,8 @@ extension Admin {
     }
 
     /// Returns the connections of all brokers.
-    package func listConnections(deadline: Instant, completion: @escaping (Result<[ConnectionInfo], ClientError>) -> Void) {
-        explanations(deadline: deadline, of: { .connections($0) }) { result in
+    package func listConnections(completion: @escaping (Result<[ConnectionInfo], ClientError>) -> Void) {
+        explanations(of: { .connections($0) }) { result in
             completion(
                 result.map { parts in
                     parts.flatMap { broker, entries in entries.compactMap { ConnectionInfo(broker, $0) } }
@@ -109,45 +109,41 @@ extension Admin {
     }
 
     /// Closes a connection. The client may open it again.
-    package func closeConnection(
-        _ number: UInt64, of broker: NodeId, deadline: Instant, completion: @escaping (Result<Void, ClientError>) -> Void
-    ) {
-        alterConfigs(
-            .connections(broker), [ConfigChange("connection.\(number)", .delete, nil)], deadline: deadline, completion: completion)
+    package func closeConnection(_ number: UInt64, of broker: NodeId, completion: @escaping (Result<Void, ClientError>) -> Void) {
+        alterConfigs(.connections(broker), [ConfigChange("connection.\(number)", .delete, nil)], completion: completion)
     }
 
     /// Returns the recent rejections of all brokers, newest first.
-    package func listRejections(deadline: Instant, completion: @escaping (Result<[RejectionInfo], ClientError>) -> Void) {
-        explanations(deadline: deadline, of: { .rejections($0) }) { result in
-            completion(
-                result.map { parts in parts.flatMap(\.entries).compactMap(RejectionInfo.init).sorted { $0.time > $1.time } })
+    package func listRejections(completion: @escaping (Result<[RejectionInfo], ClientError>) -> Void) {
+        explanations(of: { .rejections($0) }) { result in
+            completion(result.map { parts in parts.flatMap(\.entries).compactMap(RejectionInfo.init).sorted { $0.time > $1.time } })
         }
     }
 
     /// Returns the clients that push metrics, of all brokers.
-    package func listPushingClients(deadline: Instant, completion: @escaping (Result<[PushingClient], ClientError>) -> Void) {
-        explanations(deadline: deadline, of: { .clientMetrics("", $0) }) { result in
+    package func listPushingClients(completion: @escaping (Result<[PushingClient], ClientError>) -> Void) {
+        explanations(of: { .clientMetrics("", $0) }) { result in
             completion(result.map { parts in parts.flatMap { PushingClient.all($0.entries, at: $0.broker) } })
         }
     }
 
     /// Returns a client with the metrics of its last push; nil if the broker does not know it.
     package func pushingClient(
-        _ instance: String, at broker: NodeId, deadline: Instant,
+        _ instance: String, at broker: NodeId,
         completion: @escaping (Result<PushingClient?, ClientError>) -> Void
     ) {
-        describeConfigs(.clientMetrics(instance, broker), deadline: deadline) { result in
+        describeConfigs(.clientMetrics(instance, broker)) { result in
             completion(result.map { PushingClient.all($0, at: broker).first })
         }
     }
 
     /// Returns the recent changes of the cluster, newest first. One broker is enough, since all have the same metadata log.
-    package func recentEvents(deadline: Instant, completion: @escaping (Result<[ClusterEventInfo], ClientError>) -> Void) {
+    package func recentEvents(completion: @escaping (Result<[ClusterEventInfo], ClientError>) -> Void) {
         client.refreshMetadata(topics: [], deadline: deadline) { result in
             guard case .success(let metadata) = result, let broker = metadata.brokers.first else {
                 return completion(result.map { _ in [] })
             }
-            describeConfigs(.events(broker.id), deadline: deadline) { result in
+            describeConfigs(.events(broker.id)) { result in
                 completion(result.map(ClusterEventInfo.all))
             }
         }

@@ -52,9 +52,7 @@ extension Admin {
     package static let pauseKey = "martlet.paused.until.ms"
 
     /// Returns the recent history of a group from its coordinator. Coordinators of Apache Kafka return an error.
-    package func groupHistory(
-        _ link: CoordinatorClient, deadline: Instant, completion: @escaping (Result<GroupHistory, ClientError>) -> Void
-    ) {
+    package func groupHistory(_ link: CoordinatorClient, completion: @escaping (Result<GroupHistory, ClientError>) -> Void) {
         let request = DescribeConfigsRequest {
             $0.resources = [
                 DescribeConfigsRequest.DescribeConfigsResource {

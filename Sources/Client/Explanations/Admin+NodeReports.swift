@@ -36,7 +36,7 @@ package struct NodeReport: Hashable, Sendable {
 
 extension Admin {
     /// Requests the log directories and metrics of each node. The results are in the order of `nodes`.
-    package func nodeReports(_ nodes: [NodeId], deadline: Instant, completion: @escaping ([NodeReport]) -> Void) {
+    package func nodeReports(_ nodes: [NodeId], completion: @escaping ([NodeReport]) -> Void) {
         guard !nodes.isEmpty else { return completion([]) }
         var reports = nodes.map { NodeReport(node: $0) }
         var missing = nodes.count * 2
@@ -46,7 +46,7 @@ extension Admin {
             if missing == 0 { completion(reports) }
         }
         for (index, node) in nodes.enumerated() {
-            folders(of: node, holding: [], deadline: deadline) { result in
+            folders(of: node, holding: []) { result in
                 note {
                     switch result {
                     case .success(let folders): reports[index].folders = folders
@@ -54,14 +54,14 @@ extension Admin {
                     }
                 }
             }
-            describeConfigs(.metrics(node), deadline: deadline) { result in
+            describeConfigs(.metrics(node)) { result in
                 note { reports[index].metrics = (try? result.get()) ?? [] }
             }
         }
     }
 
     /// Returns the sizes of the topics' partitions on their leaders. Partitions whose leader does not respond are left out.
-    package func sizes(of topics: [TopicInfo], deadline: Instant, completion: @escaping ([ReplicaSize]) -> Void) {
+    package func sizes(of topics: [TopicInfo], completion: @escaping ([ReplicaSize]) -> Void) {
         var led: [NodeId: [TopicPartition]] = [:]
         for topic in topics {
             for partition in topic.partitions where partition.leader != .none {
@@ -72,7 +72,7 @@ extension Admin {
         var sizes: [ReplicaSize] = []
         guard missing > 0 else { return completion([]) }
         for (leader, partitions) in led.sorted(by: { $0.key < $1.key }) {
-            folders(of: leader, holding: partitions, deadline: deadline) { result in
+            folders(of: leader, holding: partitions) { result in
                 sizes += ((try? result.get()) ?? []).flatMap(\.replicas)
                 missing -= 1
                 if missing == 0 { completion(sizes) }
@@ -82,7 +82,7 @@ extension Admin {
 
     /// Returns the log directories of a broker with their replicas of `partitions`.
     private func folders(
-        of node: NodeId, holding partitions: [TopicPartition], deadline: Instant,
+        of node: NodeId, holding partitions: [TopicPartition],
         completion: @escaping (Result<[BrokerFolder], ClientError>) -> Void
     ) {
         let request = DescribeLogDirsRequest {

@@ -38,10 +38,8 @@ package struct ShareRecords: Hashable, Sendable {
 
 extension Admin {
     /// Returns the unfinished records of a group, by partition. Brokers of Apache Kafka do not report them.
-    package func shareRecords(
-        of group: String, deadline: Instant, completion: @escaping (Result<[ShareRecords], ClientError>) -> Void
-    ) {
-        explanations(deadline: deadline, of: { .shareRecords(group, $0) }) { result in
+    package func shareRecords(of group: String, completion: @escaping (Result<[ShareRecords], ClientError>) -> Void) {
+        explanations(of: { .shareRecords(group, $0) }) { result in
             completion(
                 result.map { parts in parts.flatMap { ShareRecords.all($0.entries) }.sorted { $0.partition < $1.partition } })
         }

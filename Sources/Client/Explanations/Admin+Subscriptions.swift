@@ -1,6 +1,6 @@
 // Which metrics clients shall push (KIP-714).
 
-package import Basics
+internal import Basics
 internal import Environment
 internal import WireProtocol
 
@@ -18,16 +18,16 @@ package struct MetricSubscription: Hashable, Sendable {
 }
 
 extension Admin {
-    package func listSubscriptions(deadline: Instant, completion: @escaping (Result<[MetricSubscription], ClientError>) -> Void) {
+    package func listSubscriptions(completion: @escaping (Result<[MetricSubscription], ClientError>) -> Void) {
         let request = ListConfigResourcesRequest { $0.resourceTypes = [ConfigResource.subscription("").type] }
-        retrying(request, to: { _ in .any }, deadline: deadline, code: \.errorCode) { [self] result in
+        retrying(request, to: { _ in .any }, code: \.errorCode) { [self] result in
             guard case .success(let response) = result else { return completion(result.map { _ in [] }) }
             if let error = Self.error(response.errorCode, "the subscriptions", nil) { return completion(.failure(error)) }
             var missing = response.configResources.count
             var found: [MetricSubscription] = []
             guard missing > 0 else { return completion(.success([])) }
             for resource in response.configResources {
-                describeConfigs(.subscription(resource.resourceName), deadline: deadline) { result in
+                describeConfigs(.subscription(resource.resourceName)) { result in
                     if case .success(let entries) = result { found.append(MetricSubscription(resource.resourceName, entries)) }
                     missing -= 1
                     if missing == 0 { completion(.success(found.sorted { $0.name < $1.name })) }
@@ -37,22 +37,18 @@ extension Admin {
     }
 
     /// Creates a subscription, or replaces the one with the same name.
-    package func setSubscription(
-        _ subscription: MetricSubscription, deadline: Instant, completion: @escaping (Result<Void, ClientError>) -> Void
-    ) {
+    package func setSubscription(_ subscription: MetricSubscription, completion: @escaping (Result<Void, ClientError>) -> Void) {
         let changes = [
             ConfigChange("metrics", .set, subscription.metrics),
             ConfigChange("interval.ms", .set, "\(subscription.interval.wholeMilliseconds)"),
             subscription.match.isEmpty ? ConfigChange("match", .delete, nil) : ConfigChange("match", .set, subscription.match),
         ]
-        alterConfigs(.subscription(subscription.name), changes, deadline: deadline, completion: completion)
+        alterConfigs(.subscription(subscription.name), changes, completion: completion)
     }
 
-    package func deleteSubscription(
-        _ name: String, deadline: Instant, completion: @escaping (Result<Void, ClientError>) -> Void
-    ) {
+    package func deleteSubscription(_ name: String, completion: @escaping (Result<Void, ClientError>) -> Void) {
         let changes = ["metrics", "interval.ms", "match"].map { ConfigChange($0, .delete, nil) }
-        alterConfigs(.subscription(name), changes, deadline: deadline, completion: completion)
+        alterConfigs(.subscription(name), changes, completion: completion)
     }
 }
 

@@ -91,9 +91,8 @@ extension GroupConsumer {
     private func fetchCommitted(
         _ partitions: [TopicPartition], completion: @escaping (Result<[TopicPartition: Offset], ClientError>) -> Void
     ) {
-        Admin(client).fetchOffsets(
-            link, partitions: partitions, requireStable: true, member: settings.groupProtocol == .consumer ? identity : nil,
-            deadline: loop.now + requestTimeout
+        Admin(client, deadline: loop.now + requestTimeout).fetchOffsets(
+            link, partitions: partitions, requireStable: true, member: settings.groupProtocol == .consumer ? identity : nil
         ) { result in
             completion(
                 result.map { found in
@@ -115,9 +114,8 @@ extension GroupConsumer {
                     .invalid("group '\(settings.group)' has no committed offset of \(partitions[0]), and offset reset is 'none'"))
             )
         }
-        Admin(client).listOffsets(
-            partitions.map { ($0, spec) }, readsCommitted: settings.fetch.readsCommitted, waitsForUnknown: true,
-            deadline: loop.now + requestTimeout
+        Admin(client, deadline: loop.now + requestTimeout).listOffsets(
+            partitions.map { ($0, spec) }, readsCommitted: settings.fetch.readsCommitted, waitsForUnknown: true
         ) { result in
             completion(
                 result.flatMap { found in
@@ -211,7 +209,7 @@ extension GroupConsumer {
         // After a loss other members had the partitions. A static member may come back with the same epoch, so the epoch does not
         // show it.
         let isDue = { [self] in lossCount == next.lossCount }
-        Admin(client).commitOffsets(link, offsets, member: next.member, while: isDue, deadline: next.deadline) { [self] result in
+        Admin(client, deadline: next.deadline).commitOffsets(link, offsets, member: next.member, while: isDue) { [self] result in
             isCommitting = false
             let outcome = handleCommit(result, next)
             next.completion(outcome)

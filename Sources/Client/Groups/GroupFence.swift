@@ -38,9 +38,7 @@ package struct GroupFence {
         while true {
             let history: GroupHistory
             do throws(ClientError) {
-                history = try client.ask { admin, deadline, done in
-                    admin.groupHistory(link.value, deadline: deadline, completion: done)
-                }
+                history = try client.ask { $0.groupHistory(link.value, completion: $1) }
             } catch .refused(.groupIdNotFound, _) {
                 // A group that does not exist has no members.
                 return .idle(removed: removed)
@@ -52,8 +50,8 @@ package struct GroupFence {
             let awaited = history.members.filter(\.value.isAwaited).keys.sorted()
             let late = time >= waitLimit ? awaited : time >= GroupFence.hangingLimit ? awaited.filter(hanging.contains) : []
             if !late.isEmpty {
-                let _: Bool = try client.ask { admin, deadline, done in
-                    admin.removeMembers(link.value, late, reason: GroupFence.removalReason, deadline: deadline) {
+                let _: Bool = try client.ask { admin, done in
+                    admin.removeMembers(link.value, late, reason: GroupFence.removalReason) {
                         done($0.map { true })
                     }
                 }
@@ -71,7 +69,7 @@ extension WaitingClient {
 extension Admin {
     /// Removes members from a group. Those that are alive join again. It is no error if a member has left meanwhile.
     func removeMembers(
-        _ link: CoordinatorClient, _ members: [String], reason: String, deadline: Instant,
+        _ link: CoordinatorClient, _ members: [String], reason: String,
         completion: @escaping (Result<Void, ClientError>) -> Void
     ) {
         let request = LeaveGroupRequest {

@@ -31,21 +31,19 @@ package struct ClusterCondition: Sendable {
 
     /// Asks all brokers. The number of requests does not depend on that of topics.
     package init(_ client: some WaitingClient) throws(ClientError) {
-        let nodes: [NodeInfo] = try client.ask { admin, deadline, done in admin.describeNodes(deadline: deadline, completion: done)
-        }
+        let nodes: [NodeInfo] = try client.ask { $0.describeNodes(completion: $1) }
         let alive = nodes.filter { !$0.isFenced }.map(\.broker.id)
         // Both at once: without a leader of the quorum the second one takes its time.
         let (reports, quorum): ([NodeReport], Result<QuorumDescription, ClientError>) = client.call { client, done in
-            let admin = Admin(client)
-            let deadline = client.loop.now + .seconds(5)
+            let admin = Admin(client, timeout: .seconds(5))
             var reports: [NodeReport]?
             var quorum: Result<QuorumDescription, ClientError>?
             func finish() { if let reports, let quorum { done((reports, quorum)) } }
-            admin.nodeReports(alive, deadline: deadline) {
+            admin.nodeReports(alive) {
                 reports = $0
                 finish()
             }
-            admin.describeQuorum(deadline: deadline) {
+            admin.describeQuorum() {
                 quorum = $0
                 finish()
             }

@@ -86,7 +86,7 @@ extension WaitingClient {
     package func ages(of offsets: [(partition: TopicPartition, offset: Offset)]) -> [TopicPartition: Duration?] {
         let timeout = min(timeout, .seconds(5))
         return call { client, done in
-            Admin(client).recordTimes(offsets, deadline: client.loop.now + timeout) { times in
+            Admin(client, timeout: timeout).recordTimes(offsets) { times in
                 let now = client.environment.clock.wallClock
                 done(
                     times.filter { $0.value.map { $0.milliseconds >= 0 } ?? true }.mapValues { time in

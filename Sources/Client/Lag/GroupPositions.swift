@@ -16,12 +16,10 @@ package struct GroupPositions: Sendable {
     /// Asks the coordinator of a group and the leaders of its partitions. With `topics`, all others are left out, and so are partitions
     /// that do not exist or must not be seen.
     package init(_ link: Confined<CoordinatorClient>, _ client: some WaitingClient, topics: [String] = []) throws(ClientError) {
-        group = try client.ask { admin, deadline, done in admin.describeGroup(link.value, deadline: deadline, completion: done) }
+        group = try client.ask { $0.describeGroup(link.value, completion: $1) }
         var offsets: [TopicPartition: Offset] = [:]
         if group.type == "share" {
-            let shared: [ShareOffset] = try client.ask { admin, deadline, done in
-                admin.shareOffsets(link.value, deadline: deadline, completion: done)
-            }
+            let shared: [ShareOffset] = try client.ask { $0.shareOffsets(link.value, completion: $1) }
             for item in shared {
                 // The first member decides where the group begins.
                 guard item.start >= .zero else { continue }
@@ -29,13 +27,9 @@ package struct GroupPositions: Sendable {
                 unfinished[item.partition] = item.lag
             }
         } else {
-            let committed: [CommittedOffset] = try client.ask { admin, deadline, done in
-                admin.fetchOffsets(link.value, partitions: nil, deadline: deadline, completion: done)
-            }
+            let committed: [CommittedOffset] = try client.ask { $0.fetchOffsets(link.value, partitions: nil, completion: $1) }
             for item in committed { offsets[item.partition] = item.offset }
-            history = try? client.ask { admin, deadline, done in
-                admin.groupHistory(link.value, deadline: deadline, completion: done)
-            }
+            history = try? client.ask { $0.groupHistory(link.value, completion: $1) }
             historyTime = client.call { client, done in done(client.environment.clock.wallClock) }
         }
         positions = [:]
@@ -65,9 +59,7 @@ extension WaitingClient {
     /// Returns all partitions of topics. Those that do not exist or must not be seen have none.
     fileprivate func partitions(of topics: [String]) throws(ClientError) -> [TopicPartition] {
         guard !topics.isEmpty else { return [] }
-        let found: [TopicInfo] = try ask { admin, deadline, done in
-            admin.describeTopics(topics, deadline: deadline, completion: done)
-        }
+        let found: [TopicInfo] = try ask { $0.describeTopics(topics, completion: $1) }
         return found.flatMap { topic in topic.partitions.map { TopicPartition(topic.name, $0.partition) } }
     }
 }

@@ -51,7 +51,7 @@ extension Producer {
             fail(batch, queue, .refused(.messageTooLarge, text))
         }
         if let known = topics[name]?.messageBytesMax { return failRecord(known) }
-        Admin(client).describeConfigs(.topic(name), deadline: loop.now + .seconds(5)) { [self] result in
+        Admin(client, deadline: loop.now + .seconds(5)).describeConfigs(.topic(name)) { [self] result in
             let entries = (try? result.get()) ?? []
             topics[name]?.messageBytesMax = entries.first { $0.name == "max.message.bytes" }?.value
             failRecord(topics[name]?.messageBytesMax)

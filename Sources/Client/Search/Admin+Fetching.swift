@@ -10,19 +10,19 @@ extension Admin {
     /// Fetches records from an offset of each partition on, about `bytesMax` bytes in total. Partitions for which there was no
     /// room have no batches, or are left out. `completion` gets the records, or the first error.
     package func fetchRecords(
-        _ positions: [(partition: TopicPartition, offset: Offset)], readsCommitted: Bool = false, bytesMax: Int, deadline: Instant,
+        _ positions: [(partition: TopicPartition, offset: Offset)], readsCommitted: Bool = false, bytesMax: Int,
         completion: @escaping (Result<[FetchedRecords], ClientError>) -> Void
     ) {
         let topics = Set(positions.map(\.partition.topic)).sorted()
-        followingLeaders(of: topics, deadline: deadline, completion: completion) { done in
-            fetchOnce(positions, topics, readsCommitted: readsCommitted, bytesMax: bytesMax, deadline: deadline, completion: done)
+        followingLeaders(of: topics, completion: completion) { done in
+            fetchOnce(positions, topics, readsCommitted: readsCommitted, bytesMax: bytesMax, completion: done)
         }
     }
 
     /// Fetches from the leaders that the client knows.
     private func fetchOnce(
         _ positions: [(partition: TopicPartition, offset: Offset)], _ topics: [String], readsCommitted: Bool, bytesMax: Int,
-        deadline: Instant, completion: @escaping (Result<[FetchedRecords], ClientError>) -> Void
+        completion: @escaping (Result<[FetchedRecords], ClientError>) -> Void
     ) {
         let client = client
         let isKnown = positions.allSatisfy { client.metadata.leader(of: $0.partition) != nil }

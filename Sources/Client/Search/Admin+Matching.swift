@@ -1,7 +1,7 @@
 // Fetches for a search. Brokers of Martlet report which batches have a match (Docs/decisions/0006), and the client fetches only
 // these. From other brokers it fetches all batches.
 
-package import Basics
+internal import Basics
 internal import Bytes
 internal import Environment
 package import Records
@@ -10,11 +10,11 @@ internal import WireProtocol
 extension Admin {
     /// Fetches those batches of `blocks` that may have a match. `next` of the results shows how far each block was searched.
     package func fetchMatching(
-        _ filter: RecordFilter, in blocks: [RecordSearch.Block], bytesMax: Int, deadline: Instant,
+        _ filter: RecordFilter, in blocks: [RecordSearch.Block], bytesMax: Int,
         completion: @escaping (Result<[FetchedRecords], ClientError>) -> Void
     ) {
         let fetchAll = { [self] in
-            fetchRecords(blocks.map { ($0.partition, $0.start) }, bytesMax: bytesMax, deadline: deadline, completion: completion)
+            fetchRecords(blocks.map { ($0.partition, $0.start) }, bytesMax: bytesMax, completion: completion)
         }
         let isKnown = blocks.allSatisfy { client.metadata.leader(of: $0.partition) != nil }
         guard !filter.isEmpty, client.mayAskForMatches, isKnown else { return fetchAll() }
@@ -36,7 +36,7 @@ extension Admin {
                 }
                 missing -= 1
                 guard missing == 0 else { return }
-                if hasFailed { fetchAll() } else { fetch(found, deadline: deadline, completion: completion) }
+                if hasFailed { fetchAll() } else { fetch(found, completion: completion) }
             }
         }
     }
@@ -56,15 +56,13 @@ extension Admin {
     }
 
     /// Fetches the batches that a broker has named.
-    private func fetch(
-        _ matches: [Matches], deadline: Instant, completion: @escaping (Result<[FetchedRecords], ClientError>) -> Void
-    ) {
+    private func fetch(_ matches: [Matches], completion: @escaping (Result<[FetchedRecords], ClientError>) -> Void) {
         var found = matches.map(\.progress)
         let ranges = matches.flatMap { match in match.ranges.map { (match.partition, $0) } }
         var (missing, failure) = (ranges.count, ClientError?.none)
         guard missing > 0 else { return completion(.success(found)) }
         for (partition, range) in ranges {
-            fetchRecords([(partition, range.start)], bytesMax: range.byteCount, deadline: deadline) { result in
+            fetchRecords([(partition, range.start)], bytesMax: range.byteCount) { result in
                 switch result {
                 case .success(let fetched): found += fetched.map { $0.cut(at: range.end) }
                 case .failure(let error): failure = failure ?? error

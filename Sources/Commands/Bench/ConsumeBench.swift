@@ -23,14 +23,12 @@ struct ConsumeBench {
 
     func run() throws -> Int32 {
         let name = topic
-        let info: TopicInfo = try session.admin { admin, deadline, done in
-            admin.client.topic(name, deadline: deadline, completion: done)
+        let info: TopicInfo = try session.admin { admin, done in
+            admin.client.topic(name, deadline: admin.deadline, completion: done)
         }
         let partitions = info.partitions.map { TopicPartition(name, $0.partition) }
         let specs = partitions.flatMap { [($0, OffsetSpec.start), ($0, OffsetSpec.end)] }
-        let found: [FoundOffset] = try session.admin { admin, deadline, done in
-            admin.listOffsets(specs, readsCommitted: false, deadline: deadline, completion: done)
-        }
+        let found: [FoundOffset] = try session.admin { $0.listOffsets(specs, readsCommitted: false, completion: $1) }
         if let error = found.lazy.compactMap(\.error).first { throw Failure(error) }
         var (positions, ends) = ([(partition: TopicPartition, offset: Offset)](), [TopicPartition: Offset]())
         for (index, partition) in partitions.enumerated() where found[index * 2].offset < found[index * 2 + 1].offset {
@@ -47,9 +45,7 @@ struct ConsumeBench {
         var (positions, records, bytes, times, shownAt) = (starts, 0, 0, LatencyCounts(), start)
         while !positions.isEmpty, records < countMax {
             let (wanted, limit, begin) = (positions, bytesMax, clock.now)
-            let fetched: [FetchedRecords] = try session.admin { admin, deadline, done in
-                admin.fetchRecords(wanted, bytesMax: limit, deadline: deadline, completion: done)
-            }
+            let fetched: [FetchedRecords] = try session.admin { $0.fetchRecords(wanted, bytesMax: limit, completion: $1) }
             times.add(clock.now - begin)
             for part in fetched where part.next > part.from {
                 records += part.recordCount

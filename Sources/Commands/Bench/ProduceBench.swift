@@ -99,9 +99,7 @@ final class ProduceBench {
 
     func run() throws -> Int32 {
         let (name, settings, count, size, throughput) = (topic, settings, count, size, throughput)
-        let _: TopicInfo = try session.admin { admin, deadline, done in
-            admin.client.topic(name, deadline: deadline, completion: done)
-        }
+        let _: TopicInfo = try session.admin { admin, done in admin.client.topic(name, deadline: admin.deadline, completion: done) }
         let reports = Inbox<Progress>()
         let clock = SystemClock()
         let start = clock.now

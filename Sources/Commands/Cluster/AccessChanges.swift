@@ -54,7 +54,7 @@ extension AccessCommand {
         }
         let session = try Session(arguments)
         let made = rules
-        try session.admin { admin, deadline, done in admin.createRules(made, deadline: deadline, completion: done) }
+        try session.admin { $0.createRules(made, completion: $1) }
         for rule in made { session.printDiagnostic("created: \(rule)") }
         return 0
     }
@@ -113,8 +113,7 @@ extension AccessCommand {
         try checkPrograms(arguments)
         let filters = try filters(arguments)
         let session = try Session(arguments)
-        let deleted = try session.admin { admin, deadline, done in admin.deleteRules(filters, deadline: deadline, completion: done)
-        }
+        let deleted = try session.admin { $0.deleteRules(filters, completion: $1) }
         guard !deleted.isEmpty else { throw Failure("no access rule matches", .notFound) }
         for rule in deleted { session.printDiagnostic("deleted: \(rule)") }
         return 0

@@ -52,10 +52,8 @@ extension AccessCommand {
         }
         let isJson = try arguments.wantsJson()
         let session = try Session(arguments)
-        let rules = try session.admin { admin, deadline, done in
-            admin.listRules(AccessFilter(type: resource.type), deadline: deadline, completion: done)
-        }
-        let policy = try session.admin { admin, deadline, done in admin.accessPolicy(deadline: deadline, completion: done) }
+        let rules = try session.admin { $0.listRules(AccessFilter(type: resource.type), completion: $1) }
+        let policy = try session.admin { $0.accessPolicy(completion: $1) }
         let verdict = Authorizer(AccessRules(rules), policy).decide(user, from: host.flatMap(HostAddress.init), operation, resource)
         if isJson {
             let rule = verdict.rule.map(json) ?? .null

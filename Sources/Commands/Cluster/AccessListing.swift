@@ -46,9 +46,7 @@ extension AccessCommand {
             return operation
         }
         let isJson = try arguments.wantsJson()
-        var rules = try Session(arguments).admin { admin, deadline, done in
-            admin.listRules(filter, deadline: deadline, completion: done)
-        }
+        var rules = try Session(arguments).admin { $0.listRules(filter, completion: $1) }
         if !operations.isEmpty { rules.removeAll { !operations.contains($0.operation) } }
         try TextTable.printText(
             isJson ? Json.array(rules.map(json)).text + "\n" : table(rules).text(withHeadings: !arguments.has("--no-headers")))

@@ -29,18 +29,14 @@ package enum ClusterCommand {
         let json = try arguments.wantsJson()
         let wanted = try arguments.int("--node", in: 0...Int(Int32.max)).map { NodeId(Int32(clamping: $0)) }
         let session = try Session(arguments)
-        let cluster: ClusterDescription = try session.admin { admin, deadline, done in
-            admin.describeCluster(deadline: deadline, completion: done)
-        }
+        let cluster: ClusterDescription = try session.admin { $0.describeCluster(completion: $1) }
         if let wanted, !cluster.brokers.contains(where: { $0.id == wanted }) {
             throw Failure("broker \(wanted) does not exist or is not running", .notFound)
         }
         let nodes = wanted.map { [$0] } ?? cluster.brokers.map(\.id).sorted()
         var metrics: [(node: NodeId, name: String, value: String)] = []
         for node in nodes {
-            let entries: [ConfigEntry] = try session.admin { admin, deadline, done in
-                admin.describeConfigs(.metrics(node), deadline: deadline, completion: done)
-            }
+            let entries: [ConfigEntry] = try session.admin { $0.describeConfigs(.metrics(node), completion: $1) }
             for entry in entries where isWanted(entry.name, arguments.positional) {
                 metrics.append((node, entry.name, entry.value ?? "0"))
             }
@@ -70,9 +66,7 @@ package enum ClusterCommand {
         try arguments.requireAtMost(0)
         let json = try arguments.wantsJson()
         let session = try Session(arguments)
-        let quorum: QuorumDescription = try session.admin { admin, deadline, done in
-            admin.describeQuorum(deadline: deadline, completion: done)
-        }
+        let quorum: QuorumDescription = try session.admin { $0.describeQuorum(completion: $1) }
         if json {
             let rows = quorum.replicas.map { replica in
                 Json.object([

@@ -87,9 +87,7 @@ enum ClusterDrain {
         try removeVoter(broker, session)
         // Another broker may get the same id later, and must not be cordoned.
         try? alter(broker, ConfigChange(cordonKey, .delete, nil), by: .any, session)
-        let _: Bool = try session.admin { admin, deadline, done in
-            admin.unregister(broker, deadline: deadline) { result in done(result.map { true }) }
-        }
+        let _: Bool = try session.admin { admin, done in admin.unregister(broker) { result in done(result.map { true }) } }
         session.printDiagnostic("broker \(broker) was removed from the cluster")
         return 0
     }
@@ -100,8 +98,8 @@ enum ClusterDrain {
     private static func alter(
         _ broker: NodeId, _ change: ConfigChange, by destination: Destination? = nil, _ session: Session
     ) throws {
-        let _: Bool = try session.admin { admin, deadline, done in
-            admin.alterConfigs(.broker(broker), [change], by: destination, deadline: deadline) { done($0.map { true }) }
+        let _: Bool = try session.admin { admin, done in
+            admin.alterConfigs(.broker(broker), [change], by: destination) { done($0.map { true }) }
         }
     }
 
@@ -148,9 +146,7 @@ enum ClusterDrain {
         let state = try ClusterState(session)
         guard let quorum = state.quorum else { throw state.noQuorum }
         guard let voter = quorum.voter(node) else { return }
-        let ended: Result<Void, ClientError> = session.result { admin, deadline, done in
-            admin.removeVoter(voter, deadline: deadline, completion: done)
-        }
+        let ended: Result<Void, ClientError> = session.result { $0.removeVoter(voter, completion: $1) }
         if case .failure(let error) = ended {
             // Voters without a directory id come from the configuration (controller.quorum.voters).
             guard !error.isUnsupported, voter.directory != .zero else {
@@ -171,15 +167,12 @@ enum ClusterDrain {
         let end = clock.now + waitLimit
         var hasPrompted = false
         while true {
-            let nodes: [NodeInfo] = try session.admin { admin, deadline, done in
-                admin.describeNodes(deadline: deadline, completion: done)
-            }
+            let nodes: [NodeInfo] = try session.admin { $0.describeNodes(completion: $1) }
             guard nodes.contains(where: { $0.broker.id == broker && !$0.isFenced }) else { return }
             if !hasPrompted { session.printDiagnostic("broker \(broker) has no replicas left; stop its process now") }
             hasPrompted = true
             guard clock.now < end else {
-                throw Failure(
-                    "broker \(broker) is still running; stop it and run the same command again", .unreachable)
+                throw Failure("broker \(broker) is still running; stop it and run the same command again", .unreachable)
             }
             session.wait(.milliseconds(500))
         }

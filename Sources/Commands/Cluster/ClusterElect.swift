@@ -34,9 +34,7 @@ enum ClusterElect {
         let session = try Session(arguments)
         let partitions = scope.isEmpty ? nil : try partitions(scope, session)
         if kind == .unclean { try arguments.confirm("Elect replicas that may lack acknowledged records?") }
-        let outcomes: [PartitionOutcome] = try session.admin { admin, deadline, done in
-            admin.electLeaders(kind, partitions, deadline: deadline, completion: done)
-        }
+        let outcomes: [PartitionOutcome] = try session.admin { $0.electLeaders(kind, partitions, completion: $1) }
         if json {
             let rows = outcomes.map { outcome in
                 Json.object([
@@ -57,9 +55,7 @@ enum ClusterElect {
 
     /// Parses `TOPIC` (all partitions) and `TOPIC:PARTITION`.
     private static func partitions(_ scope: [String], _ session: Session) throws -> [TopicPartition] {
-        let state: [TopicInfo] = try session.admin { admin, deadline, done in
-            admin.listTopics(deadline: deadline, completion: done)
-        }
+        let state: [TopicInfo] = try session.admin { $0.listTopics(completion: $1) }
         return try scope.flatMap { text in
             let parts = text.split(separator: ":", omittingEmptySubsequences: false)
             guard parts.count <= 2 else { throw UsageError(description: "'\(text)': expected TOPIC or TOPIC:PARTITION") }

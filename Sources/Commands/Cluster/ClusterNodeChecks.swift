@@ -10,7 +10,7 @@ extension Session {
     func nodeReports(_ nodes: [NodeId], waitLimit: Duration) -> [NodeReport] {
         let timeout = min(timeout, waitLimit)
         return call { client, done in
-            Admin(client).nodeReports(nodes, deadline: client.loop.now + timeout, completion: done)
+            Admin(client, timeout: timeout).nodeReports(nodes, completion: done)
         }
     }
 

@@ -127,9 +127,7 @@ enum ClusterReassign {
             return 0
         }
         let targets = moves.map { (partition: $0.partition, replicas: [NodeId]?.none) }
-        let outcomes: [PartitionOutcome] = try session.admin { admin, deadline, done in
-            admin.reassign(targets, deadline: deadline, completion: done)
-        }
+        let outcomes: [PartitionOutcome] = try session.admin { $0.reassign(targets, completion: $1) }
         if let error = outcomes.compactMap(\.error).first { throw Failure(error) }
         session.printDiagnostic("\(outcomes.count) reassignments cancelled")
         return 0

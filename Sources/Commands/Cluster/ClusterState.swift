@@ -15,17 +15,13 @@ struct ClusterState: Sendable {
 
     /// Requests the state from any broker and, through it, from the leader of the quorum. Throws if no broker responds.
     init(_ session: Session) throws {
-        let cluster: Result<ClusterDescription, ClientError> = session.result { admin, deadline, done in
-            admin.describeCluster(deadline: deadline, completion: done)
-        }
+        let cluster: Result<ClusterDescription, ClientError> = session.result { $0.describeCluster(completion: $1) }
         switch cluster {
         case .success(let cluster): clusterId = cluster.clusterId
         case .failure(let error): throw error.isSilence ? ClusterState.waiting(error) : Failure(error)
         }
-        nodes = try session.admin { admin, deadline, done in admin.describeNodes(deadline: deadline, completion: done) }
-        described = session.result { admin, deadline, done in
-            admin.describeQuorum(deadline: deadline, completion: done)
-        }
+        nodes = try session.admin { $0.describeNodes(completion: $1) }
+        described = session.result { $0.describeQuorum(completion: $1) }
         // Without a controller further requests would fail. A broker that does not support the request may have a controller.
         var hasController = true
         switch described {
@@ -33,16 +29,14 @@ struct ClusterState: Sendable {
         case .failure(let error): hasController = error.isUnsupported
         }
         if hasController {
-            let ongoing: Result<[OngoingReassignment], ClientError> = session.result { admin, deadline, done in
-                admin.listReassignments(deadline: deadline, completion: done)
-            }
+            let ongoing: Result<[OngoingReassignment], ClientError> = session.result { $0.listReassignments(completion: $1) }
             switch ongoing {
             case .success(let found): reassignments = found
             case .failure(let error): reassignmentsFailure = Failure(error)
             }
         }
         // The topics are requested last: a reassignment that has completed since then already shows in them.
-        topics = try session.admin { admin, deadline, done in admin.listTopics(deadline: deadline, completion: done) }
+        topics = try session.admin { $0.listTopics(completion: $1) }
     }
 
     private static func waiting(_ error: ClientError) -> Failure {
@@ -78,7 +72,7 @@ struct ClusterState: Sendable {
     /// Returns the brokers that get no new replicas.
     func cordoned(_ session: Session) throws -> Set<NodeId> {
         let alive = nodes.filter { !$0.isFenced }.map(\.broker.id)
-        return try session.admin { admin, deadline, done in admin.cordoned(alive, deadline: deadline) { done(.success($0)) } }
+        return try session.admin { admin, done in admin.cordoned(alive) { done(.success($0)) } }
     }
 
     var knownReassignments: [OngoingReassignment] {

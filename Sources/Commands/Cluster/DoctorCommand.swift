@@ -68,9 +68,7 @@ struct DoctorChecks {
         let alive = state.nodes.filter { !$0.isFenced }.map(\.broker.id)
         let entries: [ConfigEntry] =
             try alive.first.map { node in
-                try session.admin { admin, deadline, done in
-                    admin.describeConfigs(.broker(node), deadline: deadline, completion: done)
-                }
+                try session.admin { $0.describeConfigs(.broker(node), completion: $1) }
             } ?? []
         settings = Dictionary(entries.compactMap { entry in entry.value.map { (entry.name, $0) } }) { first, _ in first }
         condition = state.condition(session, waitLimit: .seconds(5))

@@ -98,9 +98,7 @@ struct PlannedMoves: Sendable {
         }
         guard !steps.isEmpty else { return true }
         let targets = plan.moves.map { (partition: $0.partition, replicas: Optional($0.to)) }
-        let begun: [PartitionOutcome] = try session.admin { admin, deadline, done in
-            admin.reassign(targets, changesFactor: changesFactor, deadline: deadline, completion: done)
-        }
+        let begun: [PartitionOutcome] = try session.admin { $0.reassign(targets, changesFactor: changesFactor, completion: $1) }
         if let error = begun.compactMap(\.error).first { throw Failure(error) }
         let waitLimit = try arguments.duration("--wait") ?? .seconds(600)
         guard waitLimit > .zero else {
@@ -113,9 +111,7 @@ struct PlannedMoves: Sendable {
 
     private func begin(_ move: FolderMove, _ session: Session) throws {
         let isNew = plan.moves.contains { $0.partition == move.partition && !$0.from.contains(move.broker) }
-        let begun: Result<Void, ClientError> = session.result { admin, deadline, done in
-            admin.moveReplica(move, deadline: deadline, completion: done)
-        }
+        let begun: Result<Void, ClientError> = session.result { $0.moveReplica(move, completion: $1) }
         if case .failure(let error) = begun {
             guard isNew, case .refused(.replicaNotAvailable, _) = error else { throw Failure(error) }
         }
@@ -128,9 +124,7 @@ struct PlannedMoves: Sendable {
         let own = Set(steps.map(\.move.partition))
         var reported = -1
         while true {
-            let moves: [OngoingReassignment] = try session.admin { admin, deadline, done in
-                admin.listReassignments(deadline: deadline, completion: done)
-            }
+            let moves: [OngoingReassignment] = try session.admin { $0.listReassignments(completion: $1) }
             let left = moves.count { own.contains($0.partition) }
             if left != reported { session.printDiagnostic("\(own.count - left) of \(own.count) partitions are complete") }
             reported = left
@@ -149,9 +143,7 @@ struct PlannedMoves: Sendable {
     func elect(_ session: Session) throws -> Bool {
         guard !steps.isEmpty else { return true }
         let partitions = steps.map(\.move.partition)
-        let outcomes: [PartitionOutcome] = try session.admin { admin, deadline, done in
-            admin.electLeaders(.preferred, partitions, deadline: deadline, completion: done)
-        }
+        let outcomes: [PartitionOutcome] = try session.admin { $0.electLeaders(.preferred, partitions, completion: $1) }
         let errors = outcomes.compactMap(\.error)
         for error in errors { Diagnostics.print("martlet: \(error)") }
         return errors.isEmpty

@@ -144,9 +144,7 @@ package enum QuotaCommand {
         }
         let session = try Session(arguments)
         let wanted = values
-        try session.admin { admin, deadline, done in
-            admin.alterQuotas(of: names, wanted, deadline: deadline, completion: done)
-        }
+        try session.admin { $0.alterQuotas(of: names, wanted, completion: $1) }
         for quota in quotas {
             guard let value = wanted[quota.key].flatMap(\.self) else { continue }
             session.printDiagnostic("\(quota.name) of \(text(names)): \(quota.text(value))")
@@ -165,7 +163,7 @@ package enum QuotaCommand {
         ], run: runList)
 
     private static func found(_ session: Session, of names: [String: String?]) throws -> [QuotaInfo] {
-        try session.admin { admin, deadline, done in admin.listQuotas(deadline: deadline, completion: done) }
+        try session.admin { $0.listQuotas(completion: $1) }
             .filter { info in names.allSatisfy { type, name in info.names[type].map { $0 == name } ?? false } }
     }
 
@@ -216,9 +214,8 @@ package enum QuotaCommand {
         let present = try found(session, of: names).first { $0.names.count == names.count }?.values.keys.sorted() ?? []
         let removed = present.filter { wanted.isEmpty || wanted.contains($0) }
         guard !removed.isEmpty else { throw Failure("there is no such limit for \(text(names))", .notFound) }
-        try session.admin { admin, deadline, done in
-            admin.alterQuotas(
-                of: names, Dictionary(uniqueKeysWithValues: removed.map { ($0, nil) }), deadline: deadline, completion: done)
+        try session.admin { admin, done in
+            admin.alterQuotas(of: names, Dictionary(uniqueKeysWithValues: removed.map { ($0, nil) }), completion: done)
         }
         let shown = removed.map { key in quotas.first { $0.key == key }?.name ?? key }
         session.printDiagnostic("removed from \(text(names)): \(shown.joined(separator: ", "))")

@@ -68,9 +68,7 @@ struct ReassignThrottle {
     }
 
     private static func throttledReplicas(_ session: Session, except names: [String]) throws -> [ThrottledReplicas] {
-        let topics: [TopicInfo] = try session.admin { admin, deadline, done in
-            admin.listTopics(deadline: deadline, completion: done)
-        }
+        let topics: [TopicInfo] = try session.admin { $0.listTopics(completion: $1) }
         let others = topics.map(\.name).filter { !names.contains($0) }.map { ConfigResource.topic($0) }
         return try [leaders, followers].flatMap { key in
             try session.values(of: key, for: others).values.compactMap { ThrottledReplicas($0) }
@@ -79,9 +77,7 @@ struct ReassignThrottle {
 
     /// Changes a configuration through any broker, since the owner may be stopped.
     private static func alter(_ session: Session, _ resource: ConfigResource, _ changes: [ConfigChange]) throws {
-        let _: Bool = try session.admin { admin, deadline, done in
-            admin.alterConfigs(resource, changes, by: .any, deadline: deadline) { done($0.map { true }) }
-        }
+        let _: Bool = try session.admin { admin, done in admin.alterConfigs(resource, changes, by: .any) { done($0.map { true }) } }
     }
 
     // MARK: Affected replicas

@@ -30,11 +30,10 @@ package enum TokenCommand {
         try arguments.requireAtMost(0)
         let (life, isJson) = (try arguments.duration("--max-life"), try arguments.wantsJson())
         let session = try Session(arguments)
-        let token = try session.admin { admin, deadline, done in
-            admin.createToken(
+        let token = try session.admin {
+            $0.createToken(
                 owner: arguments.value("--owner").map(Principal.init(user:)),
-                renewers: arguments.all("--renewer").map(Principal.init(user:)), lifeMax: life, deadline: deadline, completion: done
-            )
+                renewers: arguments.all("--renewer").map(Principal.init(user:)), lifeMax: life, completion: $1)
         }
         let secret = Base64.encode(token.secret)
         session.printDiagnostic(
@@ -65,8 +64,8 @@ package enum TokenCommand {
         options: [OptionSpec("--for", value: "TIME", "How long from now on. Default: as long as a new token.")],
         examples: [("martlet token renew hVq3…", "renew a token for another day")],
         run: { arguments in
-            try change(arguments, "--for") { admin, secret, period, deadline, done in
-                admin.renewToken(secret, for: period, deadline: deadline, completion: done)
+            try change(arguments, "--for") { admin, secret, period, done in
+                admin.renewToken(secret, for: period, completion: done)
             }
         })
 
@@ -75,15 +74,13 @@ package enum TokenCommand {
         arguments: "ID", options: [OptionSpec("--in", value: "TIME", "The time that the token has left. Default: none.")],
         examples: [("martlet token expire hVq3…", "delete a token")],
         run: { arguments in
-            try change(arguments, "--in") { admin, secret, period, deadline, done in
-                admin.expireToken(secret, after: period, deadline: deadline, completion: done)
+            try change(arguments, "--in") { admin, secret, period, done in
+                admin.expireToken(secret, after: period, completion: done)
             }
         })
 
     private typealias Change =
-        @Sendable (
-            Admin, [UInt8], Duration?, Instant, @escaping (Result<Timestamp, ClientError>) -> Void
-        ) -> Void
+        @Sendable (Admin, [UInt8], Duration?, @escaping (Result<Timestamp, ClientError>) -> Void) -> Void
 
     private static func change(_ arguments: Arguments, _ option: String, _ change: @escaping Change) throws -> Int32 {
         let id = try arguments.required(0, "ID")
@@ -93,7 +90,7 @@ package enum TokenCommand {
         guard let token = try tokens(session).first(where: { $0.id == id }) else {
             throw Failure("there is no token \(id) that you may change", .notFound)
         }
-        let end = try session.admin { admin, deadline, done in change(admin, token.secret, period, deadline, done) }
+        let end = try session.admin { admin, done in change(admin, token.secret, period, done) }
         session.printDiagnostic("token \(id) is valid until \(TimeExpression.text(end))")
         return 0
     }
@@ -104,7 +101,7 @@ package enum TokenCommand {
         examples: [("martlet token list", "print your tokens, and those that you may renew")], run: runList)
 
     private static func tokens(_ session: Session) throws -> [DelegationTokenInfo] {
-        try session.admin { admin, deadline, done in admin.listTokens(deadline: deadline, completion: done) }
+        try session.admin { $0.listTokens(completion: $1) }
     }
 
     @Sendable private static func runList(_ arguments: Arguments) throws -> Int32 {

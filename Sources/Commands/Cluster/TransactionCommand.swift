@@ -35,8 +35,8 @@ package enum TransactionCommand {
         try arguments.requireAtMost(0)
         let states = try arguments.choices("--state", of: states).map(stateName)
         let age = try arguments.duration("--older-than")
-        let found: [ListedTransactionalId] = try Session(arguments).admin { admin, deadline, done in
-            admin.listTransactions(states: states, age: age, deadline: deadline, completion: done)
+        let found: [ListedTransactionalId] = try Session(arguments).admin {
+            $0.listTransactions(states: states, age: age, completion: $1)
         }
         if try arguments.wantsJson() {
             let rows = found.map { entry in
@@ -165,9 +165,7 @@ package enum TransactionCommand {
                 return 0
             }
             let link = session.link(toTransactions: id)
-            try session.admin { admin, deadline, done in
-                admin.fenceProducer(link.value, deadline: deadline, completion: done)
-            }
+            try session.admin { $0.fenceProducer(link.value, completion: $1) }
             session.printDiagnostic("the transaction of \(id.printable) is aborted, and its producer is fenced")
             return 0
         }
@@ -184,7 +182,7 @@ package enum TransactionCommand {
         guard let found = open.first(where: { $0.start.rawValue == Int64(start) }) else {
             throw Failure("no transaction is open in \(partition) from offset \(start) on", .notFound)
         }
-        try session.admin { admin, deadline, done in admin.abort(found, deadline: deadline, completion: done) }
+        try session.admin { $0.abort(found, completion: $1) }
         session.printDiagnostic("the transaction in \(partition) is aborted")
         return 0
     }
@@ -198,34 +196,30 @@ extension Session {
 
     fileprivate func transaction(_ id: String) throws -> DescribedTransaction {
         let link = link(toTransactions: id)
-        return try admin { admin, deadline, done in admin.describeTransaction(link.value, deadline: deadline, completion: done) }
+        return try admin { $0.describeTransaction(link.value, completion: $1) }
     }
 
     fileprivate func openTransactions(in partitions: [TopicPartition]) throws -> [OpenTransaction] {
         let topics = Set(partitions.map(\.topic)).sorted()
-        let _: [TopicInfo] = try admin { admin, deadline, done in
-            admin.describeTopics(topics, deadline: deadline, completion: done)
-        }
-        return try admin { admin, deadline, done in admin.openTransactions(in: partitions, deadline: deadline, completion: done) }
+        let _: [TopicInfo] = try admin { $0.describeTopics(topics, completion: $1) }
+        return try admin { $0.openTransactions(in: partitions, completion: $1) }
     }
 
     /// Returns the open transactions whose last record is older than `age`, and that their coordinator does not know or has
     /// ended.
     fileprivate func hangingTransactions(in topics: [String], age: Duration) throws -> [OpenTransaction] {
-        let found: [TopicInfo] = try admin { admin, deadline, done in
+        let found: [TopicInfo] = try admin { admin, done in
             if topics.isEmpty {
-                admin.listTopics(deadline: deadline, completion: done)
+                admin.listTopics(completion: done)
             } else {
-                admin.describeTopics(topics, deadline: deadline, completion: done)
+                admin.describeTopics(topics, completion: done)
             }
         }
         let partitions = found.flatMap { topic in topic.partitions.map { TopicPartition(topic.name, $0.partition) } }
         let limit = SystemClock().wallClock.milliseconds - age.wholeMilliseconds
         let late = try openTransactions(in: partitions).filter { $0.lastTimestamp.milliseconds <= limit }
         guard !late.isEmpty else { return [] }
-        let known: [ListedTransactionalId] = try admin { admin, deadline, done in
-            admin.listTransactions(deadline: deadline, completion: done)
-        }
+        let known: [ListedTransactionalId] = try admin { $0.listTransactions(completion: $1) }
         var owned: [Int64: Set<TopicPartition>] = [:]
         for producerId in Set(late.map(\.producerId)) {
             guard let id = known.first(where: { $0.producerId == producerId })?.transactionalId else { continue }

@@ -53,9 +53,7 @@ package enum UserCommand {
                 iterations: Int32(clamping: iterations))
         }
         let session = try Session(arguments)
-        try session.admin { admin, deadline, done in
-            admin.alterUser(name, passwords: passwords, removed: [], deadline: deadline, completion: done)
-        }
+        try session.admin { $0.alterUser(name, passwords: passwords, removed: [], completion: $1) }
         session.printDiagnostic("user \(name) can log in with \(mechanisms.map(\.name).joined(separator: " and "))")
         if given == nil { try TextTable.printText(made + "\n") }
         return 0
@@ -67,7 +65,7 @@ package enum UserCommand {
         examples: [("martlet user list", "print all users")], run: runList)
 
     private static func users(_ session: Session) throws -> [UserInfo] {
-        try session.admin { admin, deadline, done in admin.listUsers(deadline: deadline, completion: done) }
+        try session.admin { $0.listUsers(completion: $1) }
     }
 
     @Sendable private static func runList(_ arguments: Arguments) throws -> Int32 {
@@ -100,9 +98,7 @@ package enum UserCommand {
         let wanted = try mechanisms(arguments).map(\.rawValue)
         let removed = try users(session).filter { $0.name == name && wanted.contains($0.mechanism) }.map(\.mechanism)
         guard !removed.isEmpty else { throw Failure("there is no user \(name)", .notFound) }
-        try session.admin { admin, deadline, done in
-            admin.alterUser(name, passwords: [], removed: removed, deadline: deadline, completion: done)
-        }
+        try session.admin { $0.alterUser(name, passwords: [], removed: removed, completion: $1) }
         session.printDiagnostic("deleted user \(name)")
         return 0
     }

@@ -66,7 +66,7 @@ extension Arguments {
 
 extension Session {
     fileprivate func topicNames() throws -> [String] {
-        let topics: [TopicInfo] = try admin { admin, deadline, done in admin.listTopics(deadline: deadline, completion: done) }
+        let topics: [TopicInfo] = try admin { $0.listTopics(completion: $1) }
         return topics.map(\.name)
     }
 }

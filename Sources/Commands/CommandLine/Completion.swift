@@ -171,16 +171,14 @@ struct Completion {
         let names: [String]? =
             switch kind {
             case .topics:
-                try? session.admin { admin, deadline, done in
-                    admin.listTopics(deadline: deadline) { done($0.map { topics in topics.filter { !$0.isInternal }.map(\.name) }) }
+                try? session.admin { admin, done in
+                    admin.listTopics() { done($0.map { topics in topics.filter { !$0.isInternal }.map(\.name) }) }
                 }
             case .groups:
-                try? session.admin { admin, deadline, done in
-                    admin.listGroups(deadline: deadline) { done($0.map { groups in groups.map(\.id) }) }
-                }
+                try? session.admin { admin, done in admin.listGroups() { done($0.map { groups in groups.map(\.id) }) } }
             default:
-                try? session.admin { admin, deadline, done in
-                    admin.describeNodes(deadline: deadline) { done($0.map { nodes in nodes.map { "\($0.broker.id)" } }) }
+                try? session.admin { admin, done in
+                    admin.describeNodes() { done($0.map { nodes in nodes.map { "\($0.broker.id)" } }) }
                 }
             }
         let plain = (names ?? []).filter { name in

@@ -128,9 +128,7 @@ final class Session: WaitingClient {
     }
 
     /// Runs `body` inside the event loop and waits for the value that it passes to its last argument.
-    func call<Value: Sendable>(
-        _ body: @escaping @Sendable (ClusterClient, @escaping (Value) -> Void) -> Void
-    ) -> Value {
+    func call<Value: Sendable>(_ body: @escaping @Sendable (ClusterClient, @escaping (Value) -> Void) -> Void) -> Value {
         let inbox = Inbox<Value>()
         let (client, notice) = (client, notice)
         loop.post {
@@ -142,7 +140,7 @@ final class Session: WaitingClient {
 
     /// Runs an operation with a deadline and returns its value. Throws its error.
     func admin<Value: Sendable>(
-        _ body: @escaping @Sendable (Admin, Instant, @escaping (Result<Value, ClientError>) -> Void) -> Void
+        _ body: @escaping @Sendable (Admin, @escaping (Result<Value, ClientError>) -> Void) -> Void
     ) throws -> Value {
         try value(result(body))
     }

@@ -108,9 +108,7 @@ package enum GroupCommand {
         let json = try arguments.wantsJson()
         let (states, types) = (try arguments.choices("--state", of: states), try arguments.choices("--type", of: types))
         let session = try Session(arguments)
-        var found: [ListedGroup] = try session.admin { admin, deadline, done in
-            admin.listGroups(states: states, types: types, deadline: deadline, completion: done)
-        }
+        var found: [ListedGroup] = try session.admin { $0.listGroups(states: states, types: types, completion: $1) }
         if !arguments.has("--internal") { found.removeAll(where: \.hasMarks) }
         if found.isEmpty { session.printDiagnostic("no group matches") }
         let paused = try session.pauses(of: found.map(\.id))
@@ -124,9 +122,7 @@ package enum GroupCommand {
         let session = try Session(arguments)
         for name in try groups(arguments, session) {
             let link = session.link(to: name)
-            let group: DescribedGroup = try session.admin { admin, deadline, done in
-                admin.describeGroup(link.value, deadline: deadline, completion: done)
-            }
+            let group: DescribedGroup = try session.admin { $0.describeGroup(link.value, completion: $1) }
             // Only Martlet coordinators support this request.
             let history = (try? session.history(link)) ?? GroupHistory()
             let headings = !arguments.has("--no-headers")
@@ -146,9 +142,7 @@ package enum GroupCommand {
         try arguments.confirm("Delete \(names.joined(separator: ", ")) with their offsets?\(loss)")
         return try session.each(names) { name in
             let link = session.link(to: name)
-            let _: Bool = try session.admin { admin, deadline, done in
-                admin.deleteGroup(link.value, deadline: deadline) { done($0.map { true }) }
-            }
+            let _: Bool = try session.admin { admin, done in admin.deleteGroup(link.value) { done($0.map { true }) } }
             session.printDiagnostic("deleted group \(name)")
         }
     }
@@ -167,9 +161,7 @@ package enum GroupCommand {
             }
             return try deleteShared(group, link, Array(Set(partitions.map(\.topic))).sorted(), session)
         }
-        let outcomes: [OffsetOutcome] = try session.admin { admin, deadline, done in
-            admin.deleteOffsets(link.value, partitions, deadline: deadline, completion: done)
-        }
+        let outcomes: [OffsetOutcome] = try session.admin { $0.deleteOffsets(link.value, partitions, completion: $1) }
         for outcome in outcomes where outcome.code.isError {
             throw Failure(.refused(outcome.code, "\(outcome.partition): \(outcome.code.message)"))
         }
@@ -181,8 +173,8 @@ package enum GroupCommand {
     private static func deleteShared(
         _ group: String, _ link: Confined<CoordinatorClient>, _ topics: [String], _ session: Session
     ) throws -> Int32 {
-        let result: Result<[Admin.Outcome], ClientError> = session.result { admin, deadline, done in
-            admin.deleteShareOffsets(link.value, topics: topics, deadline: deadline, completion: done)
+        let result: Result<[Admin.Outcome], ClientError> = session.result {
+            $0.deleteShareOffsets(link.value, topics: topics, completion: $1)
         }
         if case .failure(.refused(.nonEmptyGroup, _)) = result { throw Failure.hasWorkers }
         for outcome in try session.value(result) {
@@ -200,18 +192,14 @@ extension Session {
     /// Returns the ids of all consumer groups and share groups, sorted. A change of groups with the marks of dead letters would bring all
     /// of them back, so only an export has these.
     func allGroups(withMarks: Bool = false) throws -> [String] {
-        let found: [ListedGroup] = try admin { admin, deadline, done in
-            admin.listGroups(states: [], types: [], deadline: deadline, completion: done)
-        }
+        let found: [ListedGroup] = try admin { $0.listGroups(states: [], types: [], completion: $1) }
         return found.filter { $0.protocolType.isEmpty || ["consumer", "share"].contains($0.protocolType) }
             .filter { withMarks || !$0.hasMarks }.map(\.id).sorted()
     }
 
     /// Calls `body` for each group and returns the exit code. If one of several groups fails, the error is printed and the next
     /// group follows. An interruption skips the remaining groups.
-    func each(
-        _ groups: [String], unless interruption: Interruption? = nil, _ body: (String) throws -> Void
-    ) throws -> Int32 {
+    func each(_ groups: [String], unless interruption: Interruption? = nil, _ body: (String) throws -> Void) throws -> Int32 {
         var code: Int32 = 0
         for (index, group) in groups.enumerated() {
             if interruption?.isInterrupted ?? false {

@@ -72,22 +72,18 @@ final class GroupConsumeJob {
     private func checkGroup() throws {
         try checkTopics()
         let group = settings.group
-        let found: Result<Void, ClientError> = session.result { admin, deadline, done in
-            admin.findCoordinator(of: group, deadline: deadline, completion: done)
-        }
+        let found: Result<Void, ClientError> = session.result { $0.findCoordinator(of: group, completion: $1) }
         guard case .failure(.refused(.coordinatorNotAvailable, let reason)) = found else { return try session.value(found) }
         throw Failure(reason, .unreachable)
     }
 
     private func checkTopics() throws {
         let names = settings.topics
-        let found: [TopicInfo] = try session.admin { admin, deadline, done in
-            admin.describeTopics(names, deadline: deadline, completion: done)
-        }
+        let found: [TopicInfo] = try session.admin { $0.describeTopics(names, completion: $1) }
         for topic in found where topic.error == .unknownTopicOrPartition {
             do {
-                let _: TopicInfo = try session.admin { admin, deadline, done in
-                    admin.client.topic(topic.name, deadline: deadline, completion: done)
+                let _: TopicInfo = try session.admin { admin, done in
+                    admin.client.topic(topic.name, deadline: admin.deadline, completion: done)
                 }
             } catch let failure as Failure where failure.code == .notFound && !stopsAtEnd {
                 session.printDiagnostic("martlet consume: \(failure); waiting until it exists")

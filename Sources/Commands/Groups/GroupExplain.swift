@@ -68,6 +68,6 @@ enum GroupExplain {
 extension Session {
     /// Returns the recent history of a group from its coordinator.
     func history(_ link: Confined<CoordinatorClient>) throws -> GroupHistory {
-        try admin { admin, deadline, done in admin.groupHistory(link.value, deadline: deadline, completion: done) }
+        try admin { $0.groupHistory(link.value, completion: $1) }
     }
 }

@@ -44,15 +44,13 @@ extension Session {
 
     /// Returns the type of a group; nil if it does not exist.
     func type(of link: Confined<CoordinatorClient>) throws -> String? {
-        let found: Result<DescribedGroup, ClientError> = result { admin, deadline, done in
-            admin.describeGroup(link.value, deadline: deadline, completion: done)
-        }
+        let found: Result<DescribedGroup, ClientError> = result { $0.describeGroup(link.value, completion: $1) }
         if case .failure(.refused(.groupIdNotFound, _)) = found { return nil }
         return try value(found).type
     }
 
     func shareOffsets(_ link: Confined<CoordinatorClient>) throws -> [ShareOffset] {
-        try admin { admin, deadline, done in admin.shareOffsets(link.value, deadline: deadline, completion: done) }
+        try admin { $0.shareOffsets(link.value, completion: $1) }
     }
 
     /// Makes a client of the group's coordinator.

@@ -89,9 +89,7 @@ extension Session {
     /// Sets the end of the group's pause in milliseconds since 1970. Nil removes the pause.
     func setPause(_ group: String, _ value: String?) throws {
         let change = ConfigChange(Admin.pauseKey, value == nil ? .delete : .set, value)
-        let _: Bool = try admin { admin, deadline, done in
-            admin.alterConfigs(.group(group), [change], deadline: deadline) { done($0.map { true }) }
-        }
+        let _: Bool = try admin { admin, done in admin.alterConfigs(.group(group), [change]) { done($0.map { true }) } }
     }
 
     /// Pauses the group, waits until no member has partitions, and calls `body`. Members that do not revoke theirs within

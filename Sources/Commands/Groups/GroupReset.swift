@@ -174,9 +174,7 @@ enum GroupReset {
                 OffsetTable.Entry(offset: $0, metadata: "")
             }
         }
-        let found: [CommittedOffset] = try session.admin { admin, deadline, done in
-            admin.fetchOffsets(link.value, partitions: nil, deadline: deadline, completion: done)
-        }
+        let found: [CommittedOffset] = try session.admin { $0.fetchOffsets(link.value, partitions: nil, completion: $1) }
         return Dictionary(found.map { ($0.partition, OffsetTable.Entry(offset: $0.offset, metadata: $0.metadata)) }) { first, _ in
             first
         }
@@ -241,9 +239,7 @@ enum GroupReset {
         if case .spec(let spec) = target, !specs.contains(spec) { specs.append(spec) }
         let requested = partitions.flatMap { partition in specs.map { (partition, $0) } }
         guard !requested.isEmpty else { return [:] }
-        let found: [FoundOffset] = try session.admin { admin, deadline, done in
-            admin.listOffsets(requested, readsCommitted: false, deadline: deadline, completion: done)
-        }
+        let found: [FoundOffset] = try session.admin { $0.listOffsets(requested, readsCommitted: false, completion: $1) }
         var offsets: [TopicPartition: [OffsetSpec: Offset]] = [:]
         for item in found {
             if let error = item.error { throw Failure(error) }
@@ -255,9 +251,7 @@ enum GroupReset {
     private static func execute(_ session: Session, _ link: Confined<CoordinatorClient>, _ moves: [Move]) throws {
         if try session.isShareGroup(link) { return try executeShared(session, link, moves) }
         let offsets = moves.map { OffsetToCommit($0.partition, $0.to, metadata: $0.metadata) }
-        let outcomes: [OffsetOutcome] = try session.admin { admin, deadline, done in
-            admin.commitOffsets(link.value, offsets, deadline: deadline, completion: done)
-        }
+        let outcomes: [OffsetOutcome] = try session.admin { $0.commitOffsets(link.value, offsets, completion: $1) }
         guard let refused = outcomes.first(where: { $0.code.isError }) else { return }
         if refused.code == .unknownMemberId {
             throw Failure(
@@ -269,9 +263,7 @@ enum GroupReset {
 
     /// The members with the time since their last heartbeat: one whose process was killed is a member until its session ends.
     private static func names(_ session: Session, _ link: Confined<CoordinatorClient>) -> String {
-        let group: DescribedGroup? = try? session.admin { admin, deadline, done in
-            admin.describeGroup(link.value, deadline: deadline, completion: done)
-        }
+        let group: DescribedGroup? = try? session.admin { $0.describeGroup(link.value, completion: $1) }
         // They may have left meanwhile.
         guard let group, !group.members.isEmpty else { return "" }
         let history = (try? session.history(link)) ?? GroupHistory()
@@ -286,8 +278,8 @@ enum GroupReset {
 
     private static func executeShared(_ session: Session, _ link: Confined<CoordinatorClient>, _ moves: [Move]) throws {
         let offsets = moves.map { ($0.partition, $0.to) }
-        let result: Result<[OffsetOutcome], ClientError> = session.result { admin, deadline, done in
-            admin.alterShareOffsets(link.value, offsets, deadline: deadline, completion: done)
+        let result: Result<[OffsetOutcome], ClientError> = session.result {
+            $0.alterShareOffsets(link.value, offsets, completion: $1)
         }
         if case .failure(.refused(.nonEmptyGroup, _)) = result { throw Failure.hasWorkers }
         guard let refused = try session.value(result).first(where: { $0.code.isError }) else { return }

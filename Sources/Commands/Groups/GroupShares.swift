@@ -69,11 +69,9 @@ extension Failure {
 
 extension Session {
     func shareReport(of group: String) throws -> ShareReport {
-        let entries: [ConfigEntry] = try admin { admin, deadline, done in
-            admin.describeConfigs(.group(group), deadline: deadline, completion: done)
-        }
+        let entries: [ConfigEntry] = try admin { $0.describeConfigs(.group(group), completion: $1) }
         var report = ShareReport()
-        report.records = try admin { admin, deadline, done in admin.shareRecords(of: group, deadline: deadline, completion: done) }
+        report.records = try admin { $0.shareRecords(of: group, completion: $1) }
         if let name = entries.first(where: { $0.name == DeadLetterTopic.nameKey })?.value, !name.isEmpty {
             // The brokers make the topic with the first dead letter.
             report.deadLetters = (name, (try? DeadLetterTopic(name, self).waitingCount) ?? 0)

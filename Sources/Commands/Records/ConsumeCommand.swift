@@ -139,8 +139,8 @@ private final class ConsumeJob {
     // MARK: Start
 
     private func partitions(of name: String) throws -> [TopicPartition] {
-        let found: Result<TopicInfo, ClientError> = session.result { admin, deadline, done in
-            admin.client.topic(name, deadline: deadline, completion: done)
+        let found: Result<TopicInfo, ClientError> = session.result { admin, done in
+            admin.client.topic(name, deadline: admin.deadline, completion: done)
         }
         if case .failure(.refused(.unknownTopicOrPartition, _)) = found { throw Failure.noTopic(name) }
         let info = try session.value(found)
@@ -164,9 +164,7 @@ private final class ConsumeJob {
         }
         let requested = specs
         let committed = settings.readsCommitted
-        let found: [FoundOffset] = try session.admin { admin, deadline, done in
-            admin.listOffsets(requested, readsCommitted: committed, deadline: deadline, completion: done)
-        }
+        let found: [FoundOffset] = try session.admin { $0.listOffsets(requested, readsCommitted: committed, completion: $1) }
         var offsets: [TopicPartition: [OffsetSpec: Offset]] = [:]
         for item in found {
             if let error = item.error { throw Failure(error) }

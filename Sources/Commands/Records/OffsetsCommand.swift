@@ -72,14 +72,14 @@ enum TopicOffsets {
         let json = try arguments.wantsJson()
         let at = try arguments.value("--at").map { try spec($0) }
         let session = try Session(arguments)
-        let info: TopicInfo = try session.admin { admin, deadline, done in
-            admin.client.topic(topic, deadline: deadline, completion: done)
+        let info: TopicInfo = try session.admin { admin, done in
+            admin.client.topic(topic, deadline: admin.deadline, completion: done)
         }
         let partitions = info.partitions.map { TopicPartition(topic, $0.partition) }
         let specs: [OffsetSpec] = at.map { [$0] } ?? overviewSpecs
-        let found: [FoundOffset] = try session.admin { admin, deadline, done in
+        let found: [FoundOffset] = try session.admin { admin, done in
             admin.listOffsets(
-                partitions.flatMap { partition in specs.map { (partition, $0) } }, readsCommitted: false, deadline: deadline,
+                partitions.flatMap { partition in specs.map { (partition, $0) } }, readsCommitted: false,
                 completion: done)
         }
         let headings = !arguments.has("--no-headers")
@@ -99,9 +99,7 @@ enum TopicOffsets {
     }
 
     private static func isCompacted(_ topic: String, _ session: Session) -> Bool {
-        let settings: [ConfigEntry]? = try? session.admin { admin, deadline, done in
-            admin.describeConfigs(.topic(topic), deadline: deadline, completion: done)
-        }
+        let settings: [ConfigEntry]? = try? session.admin { $0.describeConfigs(.topic(topic), completion: $1) }
         return settings?.first { $0.name == "cleanup.policy" }?.value?.contains("compact") ?? false
     }
 
@@ -157,7 +155,7 @@ enum TopicOffsets {
     ) -> String {
         let timeout = session.timeout
         let sizes: [ReplicaSize] = session.call { client, done in
-            Admin(client).sizes(of: [info], deadline: client.loop.now + timeout, completion: done)
+            Admin(client, timeout: timeout).sizes(of: [info], completion: done)
         }
         let rows = info.partitions.map { partition in
             let own = found.filter { $0.partition.partition == partition.partition && $0.error == nil }

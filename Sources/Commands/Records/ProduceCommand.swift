@@ -109,14 +109,12 @@ final class ProduceJob {
 
     private func findTopic() throws -> TopicInfo {
         let name = topic
-        let found: Result<TopicInfo, ClientError> = session.result { admin, deadline, done in
-            admin.client.topic(name, deadline: deadline, completion: done)
+        let found: Result<TopicInfo, ClientError> = session.result { admin, done in
+            admin.client.topic(name, deadline: admin.deadline, completion: done)
         }
         guard case .failure(.refused(.unknownTopicOrPartition, _)) = found else { return try session.value(found) }
         guard try arguments.properties()["allow.auto.create.topics"] != "false" else { throw Failure.noTopic(name) }
-        let created: Result<TopicInfo, ClientError> = session.result { admin, deadline, done in
-            admin.createAutomatically(name, deadline: deadline, completion: done)
-        }
+        let created: Result<TopicInfo, ClientError> = session.result { $0.createAutomatically(name, completion: $1) }
         if case .failure(.refused(.unknownTopicOrPartition, _)) = created { throw Failure.noTopic(name) }
         let topic = try session.value(created)
         let partitions = topic.partitions.count
@@ -223,8 +221,7 @@ final class ProduceJob {
         } else if start == [0xef, 0xbb, 0xbf] {
             session.printDiagnostic("martlet produce: \(name) begins with a byte order mark, which was stored; --text removes it")
         } else if delimiter == 10, !lines.isEmpty, lines.allSatisfy({ $0.count > 0 && $0[$0.count - 1] == 13 }) {
-            session.printDiagnostic(
-                "martlet produce: the lines of \(name) end in CR LF, and the CR was stored; --text removes it")
+            session.printDiagnostic("martlet produce: the lines of \(name) end in CR LF, and the CR was stored; --text removes it")
         }
     }
 
@@ -232,9 +229,7 @@ final class ProduceJob {
     private func check(_ record: ProducerRecord) throws {
         guard let partition = record.partition, !(0..<partitionCount).contains(Int(partition)) else { return }
         let name = topic
-        let found: [TopicInfo] = try session.admin { admin, deadline, done in
-            admin.describeTopics([name], deadline: deadline, completion: done)
-        }
+        let found: [TopicInfo] = try session.admin { $0.describeTopics([name], completion: $1) }
         partitionCount = found.first?.partitions.count ?? partitionCount
         guard !(0..<partitionCount).contains(Int(partition)) else { return }
         let known = partitionCount == 1 ? "only partition 0" : "partitions 0 to \(partitionCount - 1)"

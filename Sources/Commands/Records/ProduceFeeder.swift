@@ -195,8 +195,8 @@ extension ProduceFeeder {
     /// Fences earlier producers with the transactional id, and waits until their open transaction is aborted.
     func beginTransactions(commitEvery: Int?) throws {
         let target = target
-        let _: Bool = try session.admin { admin, deadline, done in
-            target.value.beginTransactions(deadline: deadline) { done($0.map { true }) }
+        let _: Bool = try session.admin { admin, done in
+            target.value.beginTransactions(deadline: admin.deadline) { done($0.map { true }) }
         }
         state.withLock { ($0.committed, $0.commitEvery) = ((0, 0), commitEvery) }
     }
@@ -211,16 +211,16 @@ extension ProduceFeeder {
         let commits = isCommitted && state.withLock { $0.account.error == nil }
         var failure: ClientError?
         if commits {
-            let result: Result<Bool, ClientError> = session.result { _, deadline, done in
-                target.value.commitTransaction(deadline: deadline) { done($0.map { true }) }
+            let result: Result<Bool, ClientError> = session.result { admin, done in
+                target.value.commitTransaction(deadline: admin.deadline) { done($0.map { true }) }
             }
             guard case .failure(let error) = result else {
                 return state.withLock { $0.committed = ($0.account.read, $0.account.lastTag) }
             }
             failure = error
         }
-        let _: Result<Bool, ClientError> = session.result { _, deadline, done in
-            target.value.abortTransaction(deadline: deadline) { done($0.map { true }) }
+        let _: Result<Bool, ClientError> = session.result { admin, done in
+            target.value.abortTransaction(deadline: admin.deadline) { done($0.map { true }) }
         }
         recordAbort(failure)
     }

@@ -57,9 +57,7 @@ package enum DeadLetterCommand {
     static func topic(_ arguments: Arguments, _ session: Session) throws -> DeadLetterTopic {
         try arguments.requireAtMost(arguments.has("-g") ? 0 : 1)
         guard let group = arguments.value("-g") else { return try topic(named: arguments.required(0, "TOPIC"), session) }
-        let entries: [ConfigEntry] = try session.admin { admin, deadline, done in
-            admin.describeConfigs(.group(group), deadline: deadline, completion: done)
-        }
+        let entries: [ConfigEntry] = try session.admin { $0.describeConfigs(.group(group), completion: $1) }
         guard let name = entries.first(where: { $0.name == DeadLetterTopic.nameKey })?.value, !name.isEmpty else {
             throw Failure(
                 "group '\(group.printable)' has no dead-letter topic; set one with martlet group set \(group.shellWord) "
@@ -82,9 +80,7 @@ package enum DeadLetterCommand {
         try arguments.requireAtMost(0)
         let json = try arguments.wantsJson()
         let session = try Session(arguments)
-        let topics: [TopicInfo] = try session.admin { admin, deadline, done in
-            admin.listTopics(deadline: deadline, completion: done)
-        }
+        let topics: [TopicInfo] = try session.admin { $0.listTopics(completion: $1) }
         let names = topics.filter { !$0.isInternal && !$0.error.isError }.map(\.name)
         let enabled = try session.values(of: DeadLetterTopic.enabledKey, for: names.map { .topic($0) })
         var rows: [Json] = []
@@ -110,16 +106,12 @@ package enum DeadLetterCommand {
     }
 
     /// What to do next: with the dead letters that wait, and for share groups whose topic takes none.
-    private static func hints(
-        _ session: Session, isEmpty: Bool, _ waiting: [String], _ enabled: [String: String]
-    ) -> [String] {
+    private static func hints(_ session: Session, isEmpty: Bool, _ waiting: [String], _ enabled: [String: String]) -> [String] {
         var hints = waiting.prefix(1).map { topic in
             "martlet dlq peek \(topic.printable) says why they are there; martlet dlq redrive \(topic.printable) brings them back"
         }
         // They are an addition to the table, so an error costs no more than the hints.
-        let groups: [ListedGroup]? = try? session.admin { admin, deadline, done in
-            admin.listGroups(types: ["share"], deadline: deadline, completion: done)
-        }
+        let groups: [ListedGroup]? = try? session.admin { $0.listGroups(types: ["share"], completion: $1) }
         let topics = (try? session.values(of: DeadLetterTopic.nameKey, for: (groups ?? []).map { .group($0.id) })) ?? [:]
         let used = topics.filter { !$0.value.isEmpty }.sorted { $0.key < $1.key }
         for (group, topic) in used where enabled[topic] != "true" {
@@ -136,9 +128,7 @@ package enum DeadLetterCommand {
     private static func latest(_ topic: DeadLetterTopic, _ session: Session) throws -> Timestamp? {
         let specs = topic.partitions.filter { $0.start < $0.end }.map { ($0.partition, OffsetSpec.maxTimestamp) }
         guard !specs.isEmpty else { return nil }
-        let found: [FoundOffset] = try session.admin { admin, deadline, done in
-            admin.listOffsets(specs, readsCommitted: false, deadline: deadline, completion: done)
-        }
+        let found: [FoundOffset] = try session.admin { $0.listOffsets(specs, readsCommitted: false, completion: $1) }
         return found.map(\.timestamp).max().flatMap { $0 == .none ? nil : $0 }
     }
 
@@ -179,8 +169,8 @@ package enum DeadLetterCommand {
         }
         let waiting = isPartial ? "" : ", of which \(topic.waitingCount) were not brought back"
         try arguments.confirm("Delete \(count) dead letters of \(topic.name)\(waiting)?")
-        let outcomes: [FoundOffset] = try session.admin { admin, deadline, done in
-            admin.deleteRecords(cuts.map { ($0.0, $0.1) }, deadline: deadline, completion: done)
+        let outcomes: [FoundOffset] = try session.admin { admin, done in
+            admin.deleteRecords(cuts.map { ($0.0, $0.1) }, completion: done)
         }
         if let error = outcomes.lazy.compactMap(\.error).first { throw Failure(error) }
         session.printDiagnostic("deleted \(count) dead letters of \(topic.name)")
@@ -192,8 +182,8 @@ extension Session {
     /// Says what a topic lacks to take dead letters; nil if it lacks nothing, or if this user must not see that.
     func deadLetterHint(_ topic: String) -> String? {
         let setting = "\(DeadLetterTopic.enabledKey)=true"
-        let found: Result<TopicInfo, ClientError> = result { admin, deadline, done in
-            admin.client.topic(topic, deadline: deadline, completion: done)
+        let found: Result<TopicInfo, ClientError> = result { admin, done in
+            admin.client.topic(topic, deadline: admin.deadline, completion: done)
         }
         if case .failure(.refused(.unknownTopicOrPartition, _)) = found {
             return

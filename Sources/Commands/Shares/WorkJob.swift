@@ -89,8 +89,8 @@ final class WorkJob {
 
     func run() throws -> Int32 {
         for topic in settings.topics {
-            let found: Result<TopicInfo, ClientError> = session.result { admin, deadline, done in
-                admin.client.topic(topic, deadline: deadline, completion: done)
+            let found: Result<TopicInfo, ClientError> = session.result { admin, done in
+                admin.client.topic(topic, deadline: admin.deadline, completion: done)
             }
             if case .failure(.refused(.unknownTopicOrPartition, _)) = found { throw Failure.noTopic(topic) }
             _ = try session.value(found)
@@ -113,10 +113,8 @@ final class WorkJob {
 
     private func beginAtStart() throws {
         let group = settings.group
-        let _: Bool = try session.admin { admin, deadline, done in
-            admin.alterConfigs(
-                .group(group), [ConfigChange("share.auto.offset.reset", .set, "earliest")], deadline: deadline
-            ) { done($0.map { true }) }
+        let _: Bool = try session.admin { admin, done in
+            admin.alterConfigs(.group(group), [ConfigChange("share.auto.offset.reset", .set, "earliest")]) { done($0.map { true }) }
         }
     }
 

@@ -136,8 +136,8 @@ struct SettingsOwner: Sendable {
         if !arguments.has("-y"), let loss = try session.retentionLoss(of: resource, by: changes, now: SystemClock().wallClock) {
             try arguments.confirm("\(texts(changes)) deletes \(loss.text) within minutes. Change it?")
         }
-        let _: Bool = try session.admin { admin, deadline, done in
-            admin.alterConfigs(resource, changes, deadline: deadline) { result in done(result.map { true }) }
+        let _: Bool = try session.admin { admin, done in
+            admin.alterConfigs(resource, changes) { result in done(result.map { true }) }
         }
         session.printDiagnostic("changed \(name(resource)): \(texts(changes))")
         guard noun == "group", !session.isQuiet else { return 0 }
@@ -169,9 +169,7 @@ struct SettingsOwner: Sendable {
         let (resource, keys) = try target(arguments)
         guard !keys.isEmpty else { throw UsageError(description: "KEY is missing") }
         let session = try Session(arguments)
-        let described: [ConfigEntry] = try session.admin { admin, deadline, done in
-            admin.describeConfigs(resource, deadline: deadline, completion: done)
-        }
+        let described: [ConfigEntry] = try session.admin { $0.describeConfigs(resource, completion: $1) }
         // Another version may have keys that are neither described nor in the table. They can be removed, too.
         let known = described.map(\.name) + table.keys.map(\.name)
         for key in keys where !known.contains(key) {
@@ -186,17 +184,13 @@ struct SettingsOwner: Sendable {
         var (resource, words) = try target(arguments)
         let session = try Session(arguments)
         if resource == .broker(nil) {
-            let cluster: ClusterDescription = try session.admin { admin, deadline, done in
-                admin.describeCluster(deadline: deadline, completion: done)
-            }
+            let cluster: ClusterDescription = try session.admin { $0.describeCluster(completion: $1) }
             guard let first = cluster.brokers.map(\.id).min() else { throw Failure("no broker is running", .unreachable) }
             resource = .broker(first)
             session.printDiagnostic("showing broker \(first); --node selects another broker")
         }
         let described = resource
-        let entries: [ConfigEntry] = try session.admin { admin, deadline, done in
-            admin.describeConfigs(described, deadline: deadline, completion: done)
-        }
+        let entries: [ConfigEntry] = try session.admin { $0.describeConfigs(described, completion: $1) }
         let found = entries.filter { entry in
             (words.isEmpty || words.contains { entry.name.contains($0) }) && !(arguments.has("--changed") && entry.source == 5)
         }
@@ -215,9 +209,7 @@ extension Session {
     /// Says which change has no effect on a group, since its members use another protocol. Nil if there is none.
     fileprivate func typeHint(_ group: String, _ changes: [ConfigChange]) -> String? {
         let link = link(to: group)
-        let found: DescribedGroup? = try? admin { admin, deadline, done in
-            admin.describeGroup(link.value, deadline: deadline, completion: done)
-        }
+        let found: DescribedGroup? = try? admin { $0.describeGroup(link.value, completion: $1) }
         // The first member decides of which type an empty group is.
         guard let found, !found.members.isEmpty else { return nil }
         let others = ["consumer.", "share.", "streams."].filter { $0 != found.type + "." }
@@ -231,9 +223,7 @@ extension Session {
         var found: [String: String] = [:]
         for start in stride(from: 0, to: owners.count, by: 500) {
             let part = Array(owners[start..<min(start + 500, owners.count)])
-            let values: [String: String] = try admin { admin, deadline, done in
-                admin.configs(part, key: key, deadline: deadline, completion: done)
-            }
+            let values: [String: String] = try admin { $0.configs(part, key: key, completion: $1) }
             found.merge(values) { first, _ in first }
         }
         return found

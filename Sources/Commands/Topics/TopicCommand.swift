@@ -74,9 +74,7 @@ package enum TopicCommand {
         }
         let session = try Session(arguments)
         let validateOnly = arguments.has("--validate-only")
-        let outcomes: [Admin.Outcome] = try session.admin { admin, deadline, done in
-            admin.createTopics(topics, validateOnly: validateOnly, deadline: deadline, completion: done)
-        }
+        let outcomes: [Admin.Outcome] = try session.admin { $0.createTopics(topics, validateOnly: validateOnly, completion: $1) }
         let done = validateOnly ? "topic %s can be created" : "created topic %s"
         return try report(session, outcomes, done, forgiving: arguments.has("--if-not-exists") ? .topicAlreadyExists : nil)
     }
@@ -115,9 +113,7 @@ package enum TopicCommand {
         let names = try arguments.names(or: "--topic")
         try arguments.confirm("Delete \(names.joined(separator: ", ")) with all records?")
         let session = try Session(arguments)
-        let outcomes: [Admin.Outcome] = try session.admin { admin, deadline, done in
-            admin.deleteTopics(names, deadline: deadline, completion: done)
-        }
+        let outcomes: [Admin.Outcome] = try session.admin { $0.deleteTopics(names, completion: $1) }
         return try report(
             session, outcomes, "deleted topic %s",
             forgiving: arguments.has("--if-exists") ? .unknownTopicOrPartition : nil)
@@ -131,9 +127,8 @@ package enum TopicCommand {
         }
         let session = try Session(arguments)
         let validateOnly = arguments.has("--validate-only")
-        let outcome: Admin.Outcome = try session.admin { admin, deadline, done in
-            admin.createPartitions(
-                of: name, count: Int32(clamping: count), validateOnly: validateOnly, deadline: deadline, completion: done)
+        let outcome: Admin.Outcome = try session.admin {
+            $0.createPartitions(of: name, count: Int32(clamping: count), validateOnly: validateOnly, completion: $1)
         }
         return try report(session, [outcome], "topic %s \(validateOnly ? "can have" : "has") \(count) partitions", forgiving: nil)
     }

@@ -118,9 +118,7 @@ enum TopicDeleteRecords {
             return [(partition, .start), (partition, .end), (partition, place)]
         }
         guard !requested.isEmpty else { return [] }
-        let found: [FoundOffset] = try session.admin { admin, deadline, done in
-            admin.listOffsets(requested, readsCommitted: false, deadline: deadline, completion: done)
-        }
+        let found: [FoundOffset] = try session.admin { $0.listOffsets(requested, readsCommitted: false, completion: $1) }
         if let error = found.compactMap(\.error).first { throw Failure(error) }
         let offsets = Dictionary(grouping: found, by: \.partition)
         return places.compactMap { partition, place in
@@ -139,9 +137,7 @@ enum TopicDeleteRecords {
     /// Deletes the records and returns the exit code. Prints the errors of single partitions.
     private static func delete(_ deletions: [Deletion], _ session: Session) throws -> Int32 {
         let before = deletions.map { ($0.partition, $0.newBegin) }
-        let outcomes: [FoundOffset] = try session.admin { admin, deadline, done in
-            admin.deleteRecords(before, deadline: deadline, completion: done)
-        }
+        let outcomes: [FoundOffset] = try session.admin { $0.deleteRecords(before, completion: $1) }
         var code: Int32 = 0
         for outcome in outcomes {
             guard let error = outcome.error else { continue }

@@ -46,12 +46,10 @@ enum TopicExport {
         let name = try arguments.required(0, "TOPIC")
         try arguments.requireAtMost(1)
         let session = try Session(arguments)
-        let topic: TopicInfo = try session.admin { admin, deadline, done in
-            admin.client.topic(name, deadline: deadline, completion: done)
+        let topic: TopicInfo = try session.admin { admin, done in
+            admin.client.topic(name, deadline: admin.deadline, completion: done)
         }
-        let settings: [ConfigEntry] = try session.admin { admin, deadline, done in
-            admin.describeConfigs(.topic(name), deadline: deadline, completion: done)
-        }
+        let settings: [ConfigEntry] = try session.admin { $0.describeConfigs(.topic(name), completion: $1) }
         let own = settings.filter { $0.sourceName == "topic" }.map { ($0.name, Json.optional($0.value)) }
         let head = Json.object([
             ("exported", .string(name)), ("partitions", .int(topic.partitions.count)), ("settings", .object(own)),
@@ -79,9 +77,7 @@ struct ExportedTopic {
 
     /// Creates the topic `name`, unless it exists.
     func create(_ name: String, _ arguments: Arguments, _ session: Session) throws {
-        let known: [TopicInfo] = try session.admin { admin, deadline, done in
-            admin.describeTopics([name], deadline: deadline, completion: done)
-        }
+        let known: [TopicInfo] = try session.admin { $0.describeTopics([name], completion: $1) }
         guard known.first.map(\.error.isError) ?? true else {
             return session.printDiagnostic("topic \(name) exists; it keeps its settings")
         }
@@ -94,9 +90,7 @@ struct ExportedTopic {
         let takesTimes = settings.contains { $0.name == key && $0.value == "LogAppendTime" }
         topic.configs = settings.filter { $0.name != key }.map { (name: $0.name, value: $0.value) }
         let wanted = topic
-        let outcomes: [Admin.Outcome] = try session.admin { admin, deadline, done in
-            admin.createTopics([wanted], deadline: deadline, completion: done)
-        }
+        let outcomes: [Admin.Outcome] = try session.admin { $0.createTopics([wanted], completion: $1) }
         if let error = outcomes.first?.error { throw Failure(error) }
         let hint = takesTimes ? "; afterwards, set \(key)=LogAppendTime, which the original has" : ""
         session.printDiagnostic("created topic \(name) with \(partitions) partitions\(hint)")

@@ -52,9 +52,7 @@ enum TopicGrep {
         while search.remaining > 0, count < limit {
             let end = clock.now + .milliseconds(500)
             let found = try search.advance(limit: min(stepSize, limit - count), isOver: { clock.now >= end }) { blocks in
-                try session.admin { admin, deadline, done in
-                    admin.fetchMatching(filter, in: blocks, bytesMax: fetchedBytesMax, deadline: deadline, completion: done)
-                }
+                try session.admin { $0.fetchMatching(filter, in: blocks, bytesMax: fetchedBytesMax, completion: $1) }
             }
             showProgress(total - search.remaining, total, isShown: !session.isQuiet && count == 0 && found.isEmpty)
             for item in found { try printer.print(item.record, of: item.partition) }
@@ -73,8 +71,8 @@ enum TopicGrep {
 
     /// Returns the offsets to search in each partition, according to the options.
     private static func rests(_ topic: String, _ arguments: Arguments, _ session: Session) throws -> [RecordSearch.Rest] {
-        let info: TopicInfo = try session.admin { admin, deadline, done in
-            admin.client.topic(topic, deadline: deadline, completion: done)
+        let info: TopicInfo = try session.admin { admin, done in
+            admin.client.topic(topic, deadline: admin.deadline, completion: done)
         }
         var partitions = info.partitions.map { TopicPartition(topic, $0.partition) }
         if let wanted = try arguments.int("-p", in: 0...Int(Int32.max)) {
@@ -85,9 +83,7 @@ enum TopicGrep {
         let first: OffsetSpec = from.map { .time($0) } ?? .start
         let last: OffsetSpec = until.map { .time(Timestamp(milliseconds: $0.milliseconds + 1)) } ?? .end
         let specs = partitions.flatMap { [($0, first), ($0, last), ($0, OffsetSpec.end)] }
-        let found: [FoundOffset] = try session.admin { admin, deadline, done in
-            admin.listOffsets(specs, readsCommitted: false, deadline: deadline, completion: done)
-        }
+        let found: [FoundOffset] = try session.admin { $0.listOffsets(specs, readsCommitted: false, completion: $1) }
         if let error = found.lazy.compactMap(\.error).first { throw Failure(error) }
         return partitions.enumerated().map { index, partition in
             // A time after the last record has no offset.

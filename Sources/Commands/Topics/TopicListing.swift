@@ -29,9 +29,7 @@ enum TopicListing {
         try arguments.requireAtMost(0)
         let json = try arguments.wantsJson()
         let session = try Session(arguments)
-        var topics: [TopicInfo] = try session.admin { admin, deadline, done in
-            admin.listTopics(deadline: deadline, completion: done)
-        }
+        var topics: [TopicInfo] = try session.admin { $0.listTopics(completion: $1) }
         if !arguments.has("--internal") { topics.removeAll { $0.isInternal } }
         if topics.isEmpty { session.printDiagnostic("there are no topics") }
         if json {
@@ -59,9 +57,9 @@ enum TopicListing {
         let json = try arguments.wantsJson()
         let names = arguments.positional.isEmpty && !arguments.has("--topic") ? [] : try arguments.names(or: "--topic")
         let session = try Session(arguments)
-        let topics: [TopicInfo] = try session.admin { admin, deadline, done in
-            guard names.isEmpty else { return admin.describeTopics(names, deadline: deadline, completion: done) }
-            admin.listTopics(deadline: deadline) { done($0.map { topics in topics.filter { !$0.isInternal } }) }
+        let topics: [TopicInfo] = try session.admin { admin, done in
+            guard names.isEmpty else { return admin.describeTopics(names, completion: done) }
+            admin.listTopics() { done($0.map { topics in topics.filter { !$0.isInternal } }) }
         }
         if let bad = topics.first(where: { $0.error.isError }) {
             guard bad.error != .unknownTopicOrPartition else { throw Failure.noTopic(bad.name) }
@@ -70,9 +68,7 @@ enum TopicListing {
         let missing = session.missingRecords(of: topics)
         let described = topics.map { topic in
             // A user without access to the configuration may still see the partitions.
-            let settings: [ConfigEntry]? = try? session.admin { admin, deadline, done in
-                admin.describeConfigs(.topic(topic.name), deadline: deadline, completion: done)
-            }
+            let settings: [ConfigEntry]? = try? session.admin { $0.describeConfigs(.topic(topic.name), completion: $1) }
             let gaps = topic.partitions.flatMap { missing[TopicPartition(topic.name, $0.partition)] ?? [] }
             return TopicDescription(topic: topic, settings: settings, gaps: gaps)
         }

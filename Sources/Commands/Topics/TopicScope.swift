@@ -44,8 +44,8 @@ struct TopicScope {
     func partitions(_ session: Session) throws -> [TopicPartition] {
         var found: [TopicPartition] = []
         for (topic, numbers) in items {
-            let info: TopicInfo = try session.admin { admin, deadline, done in
-                admin.client.topic(topic, deadline: deadline, completion: done)
+            let info: TopicInfo = try session.admin { admin, done in
+                admin.client.topic(topic, deadline: admin.deadline, completion: done)
             }
             for number in numbers ?? info.partitions.map(\.partition) {
                 guard info[number] != nil else {

@@ -75,33 +75,33 @@ final class ClusterOperator: ClusterClientProcess {
     }
 
     private func begin(_ operation: ClusterOperation, _ completion: @escaping (ClientError?) -> Void) {
-        let (admin, deadline) = (Admin(client), client.loop.now + .seconds(5))
+        let admin = Admin(client, timeout: .seconds(5))
         switch operation {
         case .create(let topic):
-            admin.createTopics([topic], deadline: deadline) { completion(Self.error($0) { $0.lazy.compactMap(\.error).first }) }
+            admin.createTopics([topic]) { completion(Self.error($0) { $0.lazy.compactMap(\.error).first }) }
         case .delete(let topic):
             partitions.removeAll { $0.topic == topic }
             oracle.forget(topic: topic)
-            admin.deleteTopics([topic], deadline: deadline) { completion(Self.error($0) { $0.lazy.compactMap(\.error).first }) }
+            admin.deleteTopics([topic]) { completion(Self.error($0) { $0.lazy.compactMap(\.error).first }) }
         case .widen(let topic, let count):
-            admin.createPartitions(of: topic, count: count, deadline: deadline) { completion(Self.error($0, \.error)) }
+            admin.createPartitions(of: topic, count: count) { completion(Self.error($0, \.error)) }
         case .move(let partition, let replicas):
-            admin.reassign([(partition, replicas)], deadline: deadline) {
+            admin.reassign([(partition, replicas)]) {
                 completion(Self.error($0) { $0.lazy.compactMap(\.error).first })
             }
         case .elect:
-            admin.electLeaders(.preferred, nil, deadline: deadline) {
+            admin.electLeaders(.preferred, nil) {
                 completion(Self.error($0) { $0.lazy.compactMap(\.error).first })
             }
-        case .relocate(let partition, let id, let folder): relocate(partition, id, folder, deadline, completion)
+        case .relocate(let partition, let id, let folder): relocate(partition, id, folder, admin.deadline, completion)
         case .configure(let topic, let key, let value, _):
-            admin.alterConfigs(.topic(topic), [Self.change(key, value)], deadline: deadline) {
+            admin.alterConfigs(.topic(topic), [Self.change(key, value)]) {
                 completion(Self.error($0) { _ in nil })
             }
-        case .throttle(let topic, let rate): throttle(topic, rate, admin, deadline, completion)
-        case .deleteRecords(let partition, let offset): deleteRecords(partition, offset, admin, deadline, completion)
-        case .unregister(let id, _): admin.unregister(id, deadline: deadline) { completion(Self.error($0) { _ in nil }) }
-        case .removeVoter(let id): removeVoter(id, admin, deadline, completion)
+        case .throttle(let topic, let rate): throttle(topic, rate, admin, completion)
+        case .deleteRecords(let partition, let offset): deleteRecords(partition, offset, admin, completion)
+        case .unregister(let id, _): admin.unregister(id) { completion(Self.error($0) { _ in nil }) }
+        case .removeVoter(let id): removeVoter(id, admin, completion)
         }
     }
 
@@ -110,24 +110,22 @@ final class ClusterOperator: ClusterClientProcess {
     }
 
     /// Bounds what replicas of the topic are sent, by its leaders and by their followers (KIP-73).
-    private func throttle(
-        _ topic: String, _ rate: Int?, _ admin: Admin, _ deadline: Instant, _ completion: @escaping (ClientError?) -> Void
-    ) {
+    private func throttle(_ topic: String, _ rate: Int?, _ admin: Admin, _ completion: @escaping (ClientError?) -> Void) {
         let sides = ["leader.replication.throttled.", "follower.replication.throttled."]
         let rates = sides.map { Self.change($0 + "rate", rate.map { "\($0)" }) }
         let replicas = sides.map { Self.change($0 + "replicas", rate.map { _ in "*" }) }
-        admin.alterConfigs(.broker(nil), rates, deadline: deadline) { result in
+        admin.alterConfigs(.broker(nil), rates) { result in
             if case .failure(let error) = result { return completion(error) }
-            admin.alterConfigs(.topic(topic), replicas, deadline: deadline) { completion(Self.error($0) { _ in nil }) }
+            admin.alterConfigs(.topic(topic), replicas) { completion(Self.error($0) { _ in nil }) }
         }
     }
 
     private func deleteRecords(
-        _ partition: TopicPartition, _ offset: Int64?, _ admin: Admin, _ deadline: Instant,
+        _ partition: TopicPartition, _ offset: Int64?, _ admin: Admin,
         _ completion: @escaping (ClientError?) -> Void
     ) {
         oracle.deletions.ask(partition, before: offset)
-        admin.deleteRecords([(partition, Offset(offset ?? -1))], deadline: deadline) { [self] result in
+        admin.deleteRecords([(partition, Offset(offset ?? -1))]) { [self] result in
             let low = (try? result.get())?.first.flatMap { $0.error == nil ? $0 : nil }
             oracle.deletions.ended(partition, start: low?.offset)
             if let low {
@@ -170,10 +168,8 @@ final class ClusterOperator: ClusterClientProcess {
     }
 
     /// Takes a voter out that the leader of the quorum knows, if others are left.
-    private func removeVoter(
-        _ id: NodeId, _ admin: Admin, _ deadline: Instant, _ completion: @escaping (ClientError?) -> Void
-    ) {
-        admin.describeQuorum(deadline: deadline) { [self] result in
+    private func removeVoter(_ id: NodeId, _ admin: Admin, _ completion: @escaping (ClientError?) -> Void) {
+        admin.describeQuorum() { [self] result in
             guard case .success(let quorum) = result else { return completion(Self.error(result) { _ in nil }) }
             let voters = quorum.replicas.filter(\.isVoter)
             guard voters.count > 1, let voter = voters.first(where: { $0.node == id }) else { return completion(nil) }
@@ -181,7 +177,7 @@ final class ClusterOperator: ClusterClientProcess {
                 $0.voterId = id.rawValue
                 $0.voterDirectoryId = voter.directory
             }
-            client.request(request, to: .any, deadline: deadline) { result in
+            client.request(request, to: .any, deadline: admin.deadline) { result in
                 switch result {
                 case .success(let response) where response.errorCode.isError:
                     completion(.refused(response.errorCode, response.errorMessage ?? ""))
@@ -205,7 +201,7 @@ final class ClusterOperator: ClusterClientProcess {
     /// What the world's group has committed, told by its coordinator; asked for again until there is an answer.
     func committed(_ completion: @escaping ([TopicPartition: Int64]) -> Void) {
         inside {
-            Admin(self.client).fetchOffsets(self.group, partitions: nil, deadline: self.client.loop.now + .seconds(5)) { result in
+            Admin(self.client, timeout: .seconds(5)).fetchOffsets(self.group, partitions: nil) { result in
                 guard case .success(let offsets) = result else { return self.committed(completion) }
                 completion(Dictionary(offsets.map { ($0.partition, $0.offset.rawValue) }) { _, last in last })
             }

@@ -51,8 +51,7 @@ package final class DeathWorld {
             ]
             return Machine(world, internet, settings, name: "n\(id)")
         }
-        writer = ClusterClientProcess(
-            "w", world, internet, oracle, (1...3).map { SocketAddress(host: "n\($0)", port: 9092) })
+        writer = ClusterClientProcess("w", world, internet, oracle, (1...3).map { SocketAddress(host: "n\($0)", port: 9092) })
     }
 
     private static var producerSettings: ProducerSettings {
@@ -98,7 +97,7 @@ package final class DeathWorld {
     private func createTopic() {
         var topic = NewTopic(DeathWorld.topic)
         (topic.partitions, topic.replicationFactor) = (Int32(DeathWorld.partitionCount), 3)
-        Admin(writer.client).createTopics([topic], deadline: writer.client.loop.now + .seconds(10)) { [self] result in
+        Admin(writer.client, timeout: .seconds(10)).createTopics([topic]) { [self] result in
             guard case .success = result else { return oracle.violate("no topic: \(result)") }
             for partition in 0..<Int32(DeathWorld.partitionCount) { write(to: partition) }
         }

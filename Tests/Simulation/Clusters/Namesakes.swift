@@ -64,7 +64,7 @@ final class Namesakes: ClusterClientProcess {
         let settings = policy.settings.map { (name: $0.0, value: Optional($0.1)) }
         wanted.configs.removeAll { config in settings.contains { $0.name == config.name } }
         wanted.configs += settings
-        Admin(client).createTopics([wanted], deadline: client.loop.now + .seconds(5)) { _ in
+        Admin(client, timeout: .seconds(5)).createTopics([wanted]) { _ in
             self.after(milliseconds: 20...60) { self.create() }
         }
     }
@@ -118,7 +118,7 @@ final class Namesakes: ClusterClientProcess {
         var brokers = nodes.filter(\.plan.isBroker).map { NodeId($0.plan.id) }
         let replicas = (0..<plan.replicationFactor).map { _ in brokers.remove(at: chance.number(in: 0...brokers.count - 1)) }
         world.addTrace("move \(partition) to \(replicas)")
-        Admin(client).reassign([(partition, replicas)], deadline: client.loop.now + .seconds(5)) { _ in }
+        Admin(client, timeout: .seconds(5)).reassign([(partition, replicas)]) { _ in }
     }
 
     private func relocate(_ partition: TopicPartition) {

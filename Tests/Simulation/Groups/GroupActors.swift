@@ -57,9 +57,7 @@ final class GroupProducer {
         }
     }
 
-    private func topic(
-        _ name: String, _ partitions: Int, _ settings: [(String, String)]
-    ) -> CreateTopicsRequest.CreatableTopic {
+    private func topic(_ name: String, _ partitions: Int, _ settings: [(String, String)]) -> CreateTopicsRequest.CreatableTopic {
         CreateTopicsRequest.CreatableTopic {
             $0.name = name
             $0.numPartitions = Int32(partitions)
@@ -264,7 +262,7 @@ final class OffsetResetter {
         world.addTrace("RESET \(group) \(offsets.map { "\($0.partition.partition)@\($0.offset)" })")
         loop.enter(after: 0) { [self] in
             let link = CoordinatorClient(client, key: group)
-            Admin(client).commitOffsets(link, offsets, deadline: loop.now + .seconds(15)) { [self] result in
+            Admin(client, deadline: loop.now + .seconds(15)).commitOffsets(link, offsets) { [self] result in
                 world.addTrace("reset: \((try? result.get())?.map(\.code).description ?? "failed")")
                 link.close()
                 completion()

@@ -121,8 +121,8 @@ final class ClusterTransactions {
 
     private func create() {
         let client = maker.client
-        Admin(client).createTopics(
-            ClusterTransactions.topics.map { plan.topic($0, partitions: partitionCount) }, deadline: client.loop.now + .seconds(5)
+        Admin(client, timeout: .seconds(5)).createTopics(
+            ClusterTransactions.topics.map { plan.topic($0, partitions: partitionCount) }
         ) { [self] result in
             let exists = { (error: ClientError?) in
                 if case .refused(.topicAlreadyExists, _)? = error { true } else { error == nil }

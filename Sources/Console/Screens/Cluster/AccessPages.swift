@@ -32,15 +32,12 @@ enum AccessPages {
 
     static func rules(_ visit: Visit) throws -> Reply {
         if let form = visit.form { return try RuleForms.change(form, visit.person) }
-        let listed: Result<[AccessRule], ClientError> = visit.person.result { admin, deadline, done in
-            admin.listRules(AccessFilter(), deadline: deadline, completion: done)
-        }
+        let listed: Result<[AccessRule], ClientError> = visit.person.result { $0.listRules(AccessFilter(), completion: $1) }
         if case .failure(.refused(.securityDisabled, _)) = listed { return page(.rules, withoutRules) }
         let found = try listed.get()
         let word = visit.query["q"].lowercased()
         let shown = found.filter { word.isEmpty || "\($0)".lowercased().contains(word) }
-        var table = Table(
-            "Rules", [.text("Who"), .text("May"), .text("Do"), .text("With"), .text("From"), .text("")])
+        var table = Table("Rules", [.text("Who"), .text("May"), .text("Do"), .text("With"), .text("From"), .text("")])
         table.empty = word.isEmpty ? "There are no rules." : "No rule has “\(word)”."
         table.fill(shown, visit.query) { rule in
             [
@@ -67,9 +64,7 @@ enum AccessPages {
 
     /// What was refused lately, each with the question why. Nothing for those who must not see it.
     private static func rejections(_ person: Person) -> Html {
-        let listed: [RejectionInfo]? = try? person.ask { admin, deadline, done in
-            admin.listRejections(deadline: deadline, completion: done)
-        }
+        let listed: [RejectionInfo]? = try? person.ask { $0.listRejections(completion: $1) }
         guard let listed, !listed.isEmpty else { return .none }
         var table = Table(
             "Refused lately", [.text("Time"), .text("Who"), .text("Wanted to"), .text("From"), .number("Times"), .text("")])
@@ -93,9 +88,7 @@ enum AccessPages {
     static func users(_ visit: Visit) throws -> Reply {
         var note = Html.none
         if let form = visit.form { note = try UserForms.change(form, visit.person) }
-        let found: [UserInfo] = try visit.person.ask { admin, deadline, done in
-            admin.listUsers(deadline: deadline, completion: done)
-        }
+        let found: [UserInfo] = try visit.person.ask { $0.listUsers(completion: $1) }
         let word = visit.query["q"].lowercased()
         let users = Dictionary(grouping: found, by: \.name).filter { word.isEmpty || $0.key.lowercased().contains(word) }
         var table = Table("Users", [.text("User"), .text("Logs in by"), .text("")])
@@ -117,9 +110,7 @@ enum AccessPages {
 
     static func quotas(_ visit: Visit) throws -> Reply {
         if let form = visit.form { return try QuotaForms.change(form, visit.person) }
-        let found: [QuotaInfo] = try visit.person.ask { admin, deadline, done in
-            admin.listQuotas(deadline: deadline, completion: done)
-        }
+        let found: [QuotaInfo] = try visit.person.ask { $0.listQuotas(completion: $1) }
         var table = Table("Quotas", [.text("Whose"), .text("Limit"), .number("Value"), .text("")])
         let word = visit.query["q"].lowercased()
         table.empty = word.isEmpty ? "No client has a limit." : "No limit has “\(word)”."

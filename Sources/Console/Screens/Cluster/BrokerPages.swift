@@ -36,7 +36,9 @@ enum BrokerPages {
         let id = NodeId(number)
         if visit.form != nil { return try Settings.change(.broker(id), visit) }
         let reports: [NodeReport] = visit.person.call { client, done in
-            Admin(client).refreshed { $0.nodeReports([id], deadline: client.loop.now + .seconds(5), completion: done) }
+            client.refreshMetadata(topics: [], deadline: client.loop.now + .seconds(5)) { _ in
+                Admin(client, timeout: .seconds(5)).nodeReports([id], completion: done)
+            }
         }
         let figures = (reports.first?.metrics ?? []).map { NodeMetric(id, $0) }.filter { $0.name == "martlet_folder_size_bytes" }
         var folders = Table(
@@ -57,12 +59,5 @@ enum BrokerPages {
             <h2>Settings</h2>\(try Settings.html(.broker(id), visit))
             """
         return .page(Page(title: "Broker \(number)", section: .brokers, body: body))
-    }
-}
-
-extension Admin {
-    /// Calls `body` when the client knows the brokers.
-    fileprivate func refreshed(_ body: @escaping (Admin) -> Void) {
-        client.refreshMetadata(topics: [], deadline: client.loop.now + .seconds(5)) { _ in body(self) }
     }
 }

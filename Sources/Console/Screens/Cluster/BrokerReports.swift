@@ -35,10 +35,10 @@ struct BrokerReports {
     let metrics: [NodeMetric]
 
     init(_ person: Person) throws {
-        nodes = try person.ask { admin, deadline, done in admin.describeNodes(deadline: deadline, completion: done) }
+        nodes = try person.ask { $0.describeNodes(completion: $1) }
         let alive = nodes.filter { !$0.isFenced }.map(\.broker.id)
         reports = person.call { client, done in
-            Admin(client).nodeReports(alive, deadline: client.loop.now + .seconds(5), completion: done)
+            Admin(client, timeout: .seconds(5)).nodeReports(alive, completion: done)
         }
         metrics = reports.flatMap(\.values)
     }

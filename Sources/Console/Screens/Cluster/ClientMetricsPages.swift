@@ -11,12 +11,8 @@ enum ClientMetricsPages {
 
     static func list(_ visit: Visit) throws -> Reply {
         if let form = visit.form { return try change(form, visit.person) }
-        let subscriptions: [MetricSubscription] = try visit.person.ask { admin, deadline, done in
-            admin.listSubscriptions(deadline: deadline, completion: done)
-        }
-        let clients: [PushingClient] = try visit.person.ask { admin, deadline, done in
-            admin.listPushingClients(deadline: deadline, completion: done)
-        }
+        let subscriptions: [MetricSubscription] = try visit.person.ask { $0.listSubscriptions(completion: $1) }
+        let clients: [PushingClient] = try visit.person.ask { $0.listPushingClients(completion: $1) }
         let body: Html = """
             <p>Clients measure how long their requests take, and how long records wait in them. They send these metrics to a broker that asks.</p>
             \(clientTable(clients, isAsked: !subscriptions.isEmpty, visit.query).html)
@@ -54,9 +50,7 @@ enum ClientMetricsPages {
             throw Problem("The address of this page lacks the broker or the instance.", status: 404)
         }
         let instance = visit.query["instance"]
-        let found: PushingClient? = try visit.person.ask { admin, deadline, done in
-            admin.pushingClient(instance, at: NodeId(broker), deadline: deadline, completion: done)
-        }
+        let found: PushingClient? = try visit.person.ask { $0.pushingClient(instance, at: NodeId(broker), completion: $1) }
         guard let client = found else {
             throw Problem("The broker does not know this client any more: its connection has ended.", status: 404)
         }
@@ -121,9 +115,7 @@ enum ClientMetricsPages {
         let name = form["name"]
         guard !name.isEmpty else { throw Problem("Name the subscription. Nothing was changed.") }
         guard form["action"] == "set" else {
-            let _: Bool = try person.ask { admin, deadline, done in
-                admin.deleteSubscription(name, deadline: deadline) { done($0.map { true }) }
-            }
+            let _: Bool = try person.ask { admin, done in admin.deleteSubscription(name) { done($0.map { true }) } }
             return .redirect("client-metrics")
         }
         guard let interval = TimeExpression.duration(form["interval"]) else {
@@ -131,9 +123,7 @@ enum ClientMetricsPages {
         }
         let subscription = MetricSubscription(
             name: name, metrics: form["metrics"].isEmpty ? "*" : form["metrics"], interval: interval, match: form["match"])
-        let _: Bool = try person.ask { admin, deadline, done in
-            admin.setSubscription(subscription, deadline: deadline) { done($0.map { true }) }
-        }
+        let _: Bool = try person.ask { admin, done in admin.setSubscription(subscription) { done($0.map { true }) } }
         return .redirect("client-metrics")
     }
 }

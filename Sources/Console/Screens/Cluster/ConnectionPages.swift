@@ -23,9 +23,7 @@ enum ConnectionPages {
     static func list(_ visit: Visit) throws -> Reply {
         if let form = visit.form { return try close(form, visit) }
         let query = visit.query
-        let known: [ConnectionInfo] = try visit.person.ask { admin, deadline, done in
-            admin.listConnections(deadline: deadline, completion: done)
-        }
+        let known: [ConnectionInfo] = try visit.person.ask { $0.listConnections(completion: $1) }
         let nodes = known.count { $0.isOfNode }
         let word = query["q"].lowercased()
         let found = known.filter { connection in
@@ -116,8 +114,8 @@ enum ConnectionPages {
         guard let broker = Int32(form["broker"]), let number = UInt64(form["number"]) else {
             throw Problem("This form is not complete. Nothing was changed.")
         }
-        let _: Bool = try visit.person.ask { admin, deadline, done in
-            admin.closeConnection(number, of: NodeId(broker), deadline: deadline) { done($0.map { true }) }
+        let _: Bool = try visit.person.ask { admin, done in
+            admin.closeConnection(number, of: NodeId(broker)) { done($0.map { true }) }
         }
         return .redirect("?\(visit.query.text)")
     }

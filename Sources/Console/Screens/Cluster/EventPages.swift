@@ -33,7 +33,7 @@ enum EventPages {
     }
 
     static func events(_ person: Person) throws -> [ClusterEventInfo] {
-        try person.ask { admin, deadline, done in admin.recentEvents(deadline: deadline, completion: done) }
+        try person.ask { $0.recentEvents(completion: $1) }
     }
 
     /// The newest events, for a page about other things.

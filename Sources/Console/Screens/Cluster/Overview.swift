@@ -10,12 +10,10 @@ enum Overview {
     private static let eventsMax = 5
 
     static func show(_ visit: Visit) throws -> Reply {
-        let cluster: ClusterDescription = try visit.person.ask { admin, deadline, done in
-            admin.describeCluster(deadline: deadline, completion: done)
-        }
+        let cluster: ClusterDescription = try visit.person.ask { $0.describeCluster(completion: $1) }
         let condition = try ClusterCondition(visit.person)
         let reports = BrokerReports(condition)
-        let groups: [ListedGroup] = (try? visit.person.ask { $0.listGroups(deadline: $1, completion: $2) }) ?? []
+        let groups: [ListedGroup] = (try? visit.person.ask { $0.listGroups(completion: $1) }) ?? []
         let shares = ShareBacklogs(groups, visit.person)
         let body: Html = """
             <div class="title"><h1>Overview</h1></div>

@@ -59,9 +59,7 @@ enum QuotaForms {
             }
         }
         let (entity, limits) = (names, [form["key"]: value])
-        let _: Bool = try person.ask { admin, deadline, done in
-            admin.alterQuotas(of: entity, limits, deadline: deadline) { done($0.map { true }) }
-        }
+        let _: Bool = try person.ask { admin, done in admin.alterQuotas(of: entity, limits) { done($0.map { true }) } }
         return .redirect("quotas")
     }
 }

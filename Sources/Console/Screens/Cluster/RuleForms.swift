@@ -40,9 +40,7 @@ enum RuleForms {
     static func answer(_ visit: Visit, _ rules: [AccessRule]) throws -> Html {
         guard !visit.query["user"].isEmpty else { return .none }
         let asked = try rule(visit.query, .allow)
-        let policy: AccessPolicy = try visit.person.ask { admin, deadline, done in
-            admin.accessPolicy(deadline: deadline, completion: done)
-        }
+        let policy: AccessPolicy = try visit.person.ask { $0.accessPolicy(completion: $1) }
         let verdict = Authorizer(AccessRules(rules), policy).decide(
             asked.principal, from: nil, asked.operation, Resource(asked.type, asked.name))
         let name = asked.type == .cluster ? "" : " " + asked.name
@@ -90,9 +88,7 @@ enum RuleForms {
         }
         if form["action"] == "create" {
             let wanted = try rule(form, permission)
-            let _: Bool = try person.ask { admin, deadline, done in
-                admin.createRules([wanted], deadline: deadline) { done($0.map { true }) }
-            }
+            let _: Bool = try person.ask { admin, done in admin.createRules([wanted]) { done($0.map { true }) } }
             return .redirect("access")
         }
         guard let type = ResourceType(form["type"]), let operation = AccessOperation(form["operation"]),
@@ -103,9 +99,7 @@ enum RuleForms {
             type: type, name: form.exact("name"), pattern: .exactly(pattern), principal: principal, host: form.exact("host"),
             operation: operation,
             permission: permission)
-        let _: [AccessRule] = try person.ask { admin, deadline, done in
-            admin.deleteRules([filter], deadline: deadline, completion: done)
-        }
+        let _: [AccessRule] = try person.ask { $0.deleteRules([filter], completion: $1) }
         return .redirect("access")
     }
 }

@@ -12,9 +12,7 @@ enum Settings {
     ]
 
     static func html(_ resource: ConfigResource, _ visit: Visit) throws -> Html {
-        let all: [ConfigEntry] = try visit.person.ask { admin, deadline, done in
-            admin.describeConfigs(resource, deadline: deadline, completion: done)
-        }
+        let all: [ConfigEntry] = try visit.person.ask { $0.describeConfigs(resource, completion: $1) }
         let chosen = visit.query["key"]
         let isOwn = { (entry: ConfigEntry) in entry.sourceName != "default" }
         let shown = visit.query.has("all") ? all : all.filter { isOwn($0) || usual.contains($0.name) }
@@ -100,9 +98,7 @@ enum Settings {
             throw Problem(
                 "This deletes \(loss.text) within minutes. Nothing was changed. If you mean it, check “It may delete records”.")
         }
-        let _: Bool = try visit.person.ask { admin, deadline, done in
-            admin.alterConfigs(resource, [change], deadline: deadline) { done($0.map { true }) }
-        }
+        let _: Bool = try visit.person.ask { admin, done in admin.alterConfigs(resource, [change]) { done($0.map { true }) } }
         return .redirect("?\(visit.query.with(("key", "")).text)")
     }
 }

@@ -6,9 +6,7 @@ internal import Reactor
 
 enum TransactionPages {
     static func list(_ visit: Visit) throws -> Reply {
-        let all: [ListedTransactionalId] = try visit.person.ask { admin, deadline, done in
-            admin.listTransactions(deadline: deadline, completion: done)
-        }
+        let all: [ListedTransactionalId] = try visit.person.ask { $0.listTransactions(completion: $1) }
         let word = visit.query["q"].lowercased()
         let found = all.filter { word.isEmpty || $0.transactionalId.lowercased().contains(word) }
         var table = Table(
@@ -58,14 +56,10 @@ enum TransactionPages {
         }
         defer { link.confinement.post { link.value.close() } }
         if visit.form != nil {
-            let _: Bool = try visit.person.ask { admin, deadline, done in
-                admin.fenceProducer(link.value, deadline: deadline) { done($0.map { true }) }
-            }
+            let _: Bool = try visit.person.ask { admin, done in admin.fenceProducer(link.value) { done($0.map { true }) } }
             return .redirect("transaction?id=\(Query.encoded(id))")
         }
-        let found: DescribedTransaction = try visit.person.ask { admin, deadline, done in
-            admin.describeTransaction(link.value, deadline: deadline, completion: done)
-        }
+        let found: DescribedTransaction = try visit.person.ask { $0.describeTransaction(link.value, completion: $1) }
         let start = isOpen(found.state) ? found.start : nil
         let age = start.map { Duration.milliseconds(max(0, SystemClock().wallClock.milliseconds - $0.milliseconds)) }
         var table = Table("Partitions of the transaction", [.text("Topic"), .number("Partition")])

@@ -27,11 +27,10 @@ enum UserForms {
         let name = form["user"]
         guard !name.isEmpty else { throw Problem("Name a user. Nothing was changed.") }
         if form["action"] == "delete" {
-            let known: [UserInfo] = try person.ask { admin, deadline, done in admin.listUsers(deadline: deadline, completion: done)
-            }
+            let known: [UserInfo] = try person.ask { $0.listUsers(completion: $1) }
             let removed = known.filter { $0.name == name }.map(\.mechanism)
-            let _: Bool = try person.ask { admin, deadline, done in
-                admin.alterUser(name, passwords: [], removed: removed, deadline: deadline) { done($0.map { true }) }
+            let _: Bool = try person.ask { admin, done in
+                admin.alterUser(name, passwords: [], removed: removed) { done($0.map { true }) }
             }
             return Layout.note(.good, "\(name) cannot log in any more. Open connections stay.")
         }
@@ -44,8 +43,8 @@ enum UserForms {
                 saltedPassword: try mechanism.salted(password, salt, iterations: ScramCredential.usualIterations),
                 iterations: Int32(clamping: ScramCredential.usualIterations))
         }
-        let _: Bool = try person.ask { admin, deadline, done in
-            admin.alterUser(name, passwords: passwords, removed: [], deadline: deadline) { done($0.map { true }) }
+        let _: Bool = try person.ask { admin, done in
+            admin.alterUser(name, passwords: passwords, removed: []) { done($0.map { true }) }
         }
         guard given.isEmpty else { return Layout.note(.good, "\(name) can log in with the new password.") }
         return Layout.note(.good, "\(name) can log in with the password <code>\(password)</code>. It is shown only now.")

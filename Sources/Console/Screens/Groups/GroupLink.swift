@@ -28,18 +28,18 @@ struct GroupLink: Sendable {
     }
 
     func ask<Value: Sendable>(
-        _ body: @escaping @Sendable (Admin, CoordinatorClient, Instant, @escaping (Result<Value, ClientError>) -> Void) -> Void
+        _ body: @escaping @Sendable (Admin, CoordinatorClient, @escaping (Result<Value, ClientError>) -> Void) -> Void
     ) throws(ClientError) -> Value {
         let link = link
-        return try person.ask { admin, deadline, done in body(admin, link.value, deadline, done) }
+        return try person.ask { admin, done in body(admin, link.value, done) }
     }
 
     func committed() throws -> [CommittedOffset] {
-        try ask { admin, link, deadline, done in admin.fetchOffsets(link, partitions: nil, deadline: deadline, completion: done) }
+        try ask { admin, link, done in admin.fetchOffsets(link, partitions: nil, completion: done) }
     }
 
     func history() throws(ClientError) -> GroupHistory {
-        try ask { admin, link, deadline, done in admin.groupHistory(link, deadline: deadline, completion: done) }
+        try ask { admin, link, done in admin.groupHistory(link, completion: done) }
     }
 
     /// The group with its lag, and its rates since earlier visits.

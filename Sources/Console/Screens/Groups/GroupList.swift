@@ -7,9 +7,7 @@ internal import Environment
 enum GroupList {
     static func show(_ visit: Visit) throws -> Reply {
         let query = visit.query
-        let listed: [ListedGroup] = try visit.person.ask { admin, deadline, done in
-            admin.listGroups(deadline: deadline, completion: done)
-        }
+        let listed: [ListedGroup] = try visit.person.ask { $0.listGroups(completion: $1) }
         let all = listed.filter { !$0.hasMarks }
         let reports = try BrokerReports(visit.person)
         let shares = ShareBacklogs(all, visit.person)

@@ -64,7 +64,7 @@ enum GroupOffsets {
     }
 
     private static func describe(_ link: GroupLink) -> DescribedGroup? {
-        try? link.ask { admin, link, deadline, done in admin.describeGroup(link, deadline: deadline, completion: done) }
+        try? link.ask { admin, link, done in admin.describeGroup(link, completion: done) }
     }
 
     private static func form(_ query: Query, _ topics: [String]) -> Html {
@@ -124,8 +124,7 @@ enum GroupOffsets {
     private static func preview(_ visit: Visit, _ committed: [CommittedOffset], _ link: GroupLink) throws -> Html {
         let moves = try moves(visit.query, committed, link.person)
         let group = describe(link)
-        var table = Table(
-            "Changes", [.text("Partition"), .number("Committed now"), .number("Will be"), .number("Difference")])
+        var table = Table("Changes", [.text("Partition"), .number("Committed now"), .number("Will be"), .number("Difference")])
         table.rows = moves.map { move in
             let (skipped, repeated) = move.change
             let difference =
@@ -281,8 +280,8 @@ enum GroupOffsets {
     }
 
     private static func commit(_ offsets: [OffsetToCommit], _ link: GroupLink) throws {
-        let outcomes: [OffsetOutcome] = try link.ask { admin, link, deadline, done in
-            admin.commitOffsets(link, offsets, deadline: deadline, completion: done)
+        let outcomes: [OffsetOutcome] = try link.ask { admin, link, done in
+            admin.commitOffsets(link, offsets, completion: done)
         }
         guard let refused = outcomes.first(where: { $0.code.isError }) else { return }
         guard refused.code != .unknownMemberId else {
@@ -320,8 +319,7 @@ enum PausedGroup {
         } catch {
             // What became of the offsets matters more.
             let outcome = (try? result.get()) == nil ? "No offset was moved" : "The offsets were moved"
-            throw Problem(
-                "\(outcome), but the group is still paused: \(error). It goes on by itself in a minute.", status: 503)
+            throw Problem("\(outcome), but the group is still paused: \(error). It goes on by itself in a minute.", status: 503)
         }
         return try result.get()
     }

@@ -158,8 +158,6 @@ extension Person {
     /// Pauses a group until a time in milliseconds since 1970, or -1 for no end; nil resumes it.
     func setPause(of group: String, _ end: String?) throws(ClientError) {
         let change = ConfigChange(Admin.pauseKey, end == nil ? .delete : .set, end)
-        let _: Bool = try ask { admin, deadline, done in
-            admin.alterConfigs(.group(group), [change], deadline: deadline) { done($0.map { true }) }
-        }
+        let _: Bool = try ask { admin, done in admin.alterConfigs(.group(group), [change]) { done($0.map { true }) } }
     }
 }

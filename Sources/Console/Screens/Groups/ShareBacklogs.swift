@@ -32,13 +32,13 @@ struct ShareBacklogs {
         guard !names.isEmpty else { return }
         let end = SystemClock().now + ShareBacklogs.askingTime
         // Whoever must not see a setting or a topic sees the rest.
-        let settings: [String: String]? = try? person.ask { admin, deadline, done in
-            admin.configs(names.map { .group($0) }, key: DeadLetterTopic.nameKey, deadline: deadline, completion: done)
+        let settings: [String: String]? = try? person.ask { admin, done in
+            admin.configs(names.map { .group($0) }, key: DeadLetterTopic.nameKey, completion: done)
         }
         var letters: [String: DeadLetterTopic] = [:]
         for name in names where SystemClock().now < end {
             let offsets: [ShareOffset]? = try? GroupLink.open(name, person) { link in
-                try link.ask { admin, link, deadline, done in admin.shareOffsets(link, deadline: deadline, completion: done) }
+                try link.ask { admin, link, done in admin.shareOffsets(link, completion: done) }
             }
             var backlog = Backlog()
             let ages = person.ages(of: (offsets ?? []).filter { $0.lag ?? 0 > 0 }.map { ($0.partition, $0.start) })
@@ -49,9 +49,7 @@ struct ShareBacklogs {
             }
             backlog.age = ages.values.compactMap { $0 }.max()
             if backlog.topics.values.contains(where: { $0 > 0 }) {
-                let records: [ShareRecords]? = try? person.ask { admin, deadline, done in
-                    admin.shareRecords(of: name, deadline: deadline, completion: done)
-                }
+                let records: [ShareRecords]? = try? person.ask { $0.shareRecords(of: name, completion: $1) }
                 backlog.problem = records?.lazy.compactMap(\.problem).first
             }
             if let topic = settings?[name], !topic.isEmpty {

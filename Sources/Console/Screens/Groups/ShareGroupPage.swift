@@ -45,13 +45,9 @@ enum ShareGroupPage {
 
     private static func make(_ link: GroupLink) throws -> Report {
         let progress = try GroupLagReport(link.link, link.person)
-        let records: [ShareRecords] = try link.person.ask { admin, deadline, done in
-            admin.shareRecords(of: link.group, deadline: deadline, completion: done)
-        }
+        let records: [ShareRecords] = try link.person.ask { $0.shareRecords(of: link.group, completion: $1) }
         // Whoever must not see the settings or the topic sees the rest.
-        let settings: [ConfigEntry]? = try? link.person.ask { admin, deadline, done in
-            admin.describeConfigs(.group(link.group), deadline: deadline, completion: done)
-        }
+        let settings: [ConfigEntry]? = try? link.person.ask { $0.describeConfigs(.group(link.group), completion: $1) }
         let topic = settings?.first { $0.name == DeadLetterTopic.nameKey }?.value ?? ""
         return Report(
             progress: progress, records: Dictionary(records.map { ($0.partition, $0) }) { first, _ in first },
@@ -82,8 +78,7 @@ enum ShareGroupPage {
         }
         let count = Figures.waiting(report.lag)
         guard !report.group.members.isEmpty else {
-            return Layout.note(
-                .bad, "<strong>Nobody works.</strong> The group has no members, and \(count). Start its consumers.")
+            return Layout.note(.bad, "<strong>Nobody works.</strong> The group has no members, and \(count). Start its consumers.")
         }
         let (delayed, held) = (report.sum(\.delayed), report.sum(\.acquired))
         if Int64(delayed) >= report.lag - Int64(held), delayed > 0 {

@@ -127,9 +127,7 @@ enum DeadLetterPages {
             return (TopicPartition(topic, partition), Offset(end))
         }
         guard !ends.isEmpty else { throw Problem("This form is not complete. Nothing was deleted.") }
-        let outcomes: [FoundOffset] = try person.ask { admin, deadline, done in
-            admin.deleteRecords(ends, deadline: deadline, completion: done)
-        }
+        let outcomes: [FoundOffset] = try person.ask { $0.deleteRecords(ends, completion: $1) }
         if let error = outcomes.lazy.compactMap(\.error).first { throw error }
         return Layout.note(.good, "The dead letters are deleted.")
     }

@@ -37,13 +37,9 @@ enum TopicCreation {
 
     /// What the brokers take for an empty field, for people. Nothing for those who must not see their settings.
     private static func usualCounts(_ person: Person) -> [String: String] {
-        let nodes: [NodeInfo]? = try? person.ask { admin, deadline, done in
-            admin.describeNodes(deadline: deadline, completion: done)
-        }
+        let nodes: [NodeInfo]? = try? person.ask { $0.describeNodes(completion: $1) }
         guard let node = nodes?.first(where: { !$0.isFenced })?.broker.id else { return [:] }
-        let settings: [ConfigEntry]? = try? person.ask { admin, deadline, done in
-            admin.describeConfigs(.broker(node), deadline: deadline, completion: done)
-        }
+        let settings: [ConfigEntry]? = try? person.ask { $0.describeConfigs(.broker(node), completion: $1) }
         var values = Dictionary((settings ?? []).map { ($0.name, $0.value ?? "") }) { first, _ in first }.filter {
             !$0.value.isEmpty
         }
@@ -67,9 +63,7 @@ enum TopicCreation {
             topic.configs = [("retention.ms", "\(time.wholeMilliseconds)")]
         }
         let wanted = topic
-        let outcomes: [Admin.Outcome] = try person.ask { admin, deadline, done in
-            admin.createTopics([wanted], deadline: deadline, completion: done)
-        }
+        let outcomes: [Admin.Outcome] = try person.ask { $0.createTopics([wanted], completion: $1) }
         if let error = outcomes.first?.error { throw error }
         return .redirect("topic?name=\(Query.encoded(topic.name))")
     }

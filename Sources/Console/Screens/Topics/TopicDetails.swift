@@ -18,7 +18,7 @@ enum TopicDetails {
         let shown = Array(topic.partitions[paging.range])
         let bounds = try visit.person.bounds(of: shown.map { TopicPartition(topic.name, $0.partition) })
         let sizes: [ReplicaSize] = visit.person.call { client, done in
-            Admin(client).sizes(of: [topic], deadline: client.loop.now + .seconds(5), completion: done)
+            Admin(client, timeout: .seconds(5)).sizes(of: [topic], completion: done)
         }
         let bytes = Dictionary(sizes.map { ($0.partition.partition, $0.bytes) }) { first, _ in first }
         var table = Table(
@@ -66,9 +66,7 @@ enum TopicDetails {
         guard let count = Int32(form["partitions"]), count > topic.partitions.count else {
             throw Problem("The topic has \(topic.partitions.count) partitions. Write a higher number. Nothing was changed.")
         }
-        let outcome: Admin.Outcome = try visit.person.ask { admin, deadline, done in
-            admin.createPartitions(of: topic.name, count: count, deadline: deadline, completion: done)
-        }
+        let outcome: Admin.Outcome = try visit.person.ask { $0.createPartitions(of: topic.name, count: count, completion: $1) }
         if let error = outcome.error { throw error }
         return .redirect("?\(visit.query.text)")
     }
@@ -77,9 +75,7 @@ enum TopicDetails {
 
     static func groups(_ visit: Visit) throws -> Reply {
         let topic = try visit.person.topic(visit.query["name"])
-        let all: [ListedGroup] = try visit.person.ask { admin, deadline, done in
-            admin.listGroups(deadline: deadline, completion: done)
-        }
+        let all: [ListedGroup] = try visit.person.ask { $0.listGroups(completion: $1) }
         let readers = all.filter { $0.type != "share" && !$0.hasMarks }
         let reports = try BrokerReports(visit.person)
         let (lags, asked) =
@@ -103,9 +99,7 @@ enum TopicDetails {
 
     /// Asks the coordinator of each group for its lag in the topic, for those who must not see the metrics. Returns how many had
     /// the time.
-    private static func ask(
-        _ groups: [ListedGroup], _ topic: TopicInfo, _ person: Person
-    ) -> (lags: [String: Int], asked: Int) {
+    private static func ask(_ groups: [ListedGroup], _ topic: TopicInfo, _ person: Person) -> (lags: [String: Int], asked: Int) {
         let end = SystemClock().now + askingTime
         var (lags, asked) = ([String: Int](), 0)
         for group in groups where SystemClock().now < end {

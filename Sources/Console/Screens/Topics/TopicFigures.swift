@@ -27,9 +27,7 @@ struct TopicFigures {
         let all: [OffsetSpec] = [.end, .start, .time(minuteAgo), .maxTimestamp]
         let wanted = partitions.count <= timedPartitionsMax ? all : counted
         let specs = partitions.flatMap { partition in wanted.map { (partition, $0) } }
-        let found: [FoundOffset]? = try? person.ask { admin, deadline, done in
-            admin.listOffsets(specs, readsCommitted: false, deadline: deadline, completion: done)
-        }
+        let found: [FoundOffset]? = try? person.ask { $0.listOffsets(specs, readsCommitted: false, completion: $1) }
         var ends: [TopicPartition: Offset] = [:]
         var figures: [String: TopicFigures] = [:]
         for item in found ?? [] where item.error == nil {
@@ -57,7 +55,7 @@ struct TopicFigures {
     /// The bytes on the leaders by topic.
     static func sizes(_ topics: [TopicInfo], _ person: Person) -> [String: Int64] {
         let bytes: [ReplicaSize] = person.call { client, done in
-            Admin(client).sizes(of: topics, deadline: client.loop.now + .seconds(3), completion: done)
+            Admin(client, timeout: .seconds(3)).sizes(of: topics, completion: done)
         }
         return Dictionary(bytes.map { ($0.partition.topic, $0.bytes) }, uniquingKeysWith: +)
     }

@@ -11,9 +11,7 @@ enum TopicList {
 
     static func show(_ visit: Visit) throws -> Reply {
         let query = visit.query
-        let all: [TopicInfo] = try visit.person.ask { admin, deadline, done in
-            admin.listTopics(deadline: deadline, completion: done)
-        }
+        let all: [TopicInfo] = try visit.person.ask { $0.listTopics(completion: $1) }
         let showsInternal = query.has("internal")
         let word = query["q"].lowercased()
         let found = all.filter { (showsInternal || !$0.isInternal) && (word.isEmpty || $0.name.lowercased().contains(word)) }

@@ -81,9 +81,7 @@ enum TopicRecords {
     }
 
     static func fetch(_ filter: RecordFilter, _ blocks: [RecordSearch.Block], _ person: Person) throws -> [FetchedRecords] {
-        try person.ask { admin, deadline, done in
-            admin.fetchMatching(filter, in: blocks, bytesMax: fetchedBytesMax, deadline: deadline, completion: done)
-        }
+        try person.ask { $0.fetchMatching(filter, in: blocks, bytesMax: fetchedBytesMax, completion: $1) }
     }
 
     private static func letters(_ topic: String) -> Html {

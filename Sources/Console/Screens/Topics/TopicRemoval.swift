@@ -7,9 +7,7 @@ enum TopicRemoval {
     static func delete(_ visit: Visit) throws -> Reply {
         try show(visit, "Delete \(visit.query["name"])", { "This deletes the topic with \($0), at once and for ever." }) {
             topic, person in
-            let outcomes: [Admin.Outcome] = try person.ask { admin, deadline, done in
-                admin.deleteTopics([topic.name], deadline: deadline, completion: done)
-            }
+            let outcomes: [Admin.Outcome] = try person.ask { $0.deleteTopics([topic.name], completion: $1) }
             if let error = outcomes.first?.error { throw error }
             return .redirect("topics")
         }
@@ -20,9 +18,7 @@ enum TopicRemoval {
             topic, person in
             // -1 stands for all records that consumers can read.
             let all = topic.partitions.map { (TopicPartition(topic.name, $0.partition), Offset(-1)) }
-            let outcomes: [FoundOffset] = try person.ask { admin, deadline, done in
-                admin.deleteRecords(all, deadline: deadline, completion: done)
-            }
+            let outcomes: [FoundOffset] = try person.ask { $0.deleteRecords(all, completion: $1) }
             if let error = outcomes.lazy.compactMap(\.error).first { throw error }
             return .redirect("topic?name=\(Query.encoded(topic.name))")
         }

@@ -8,9 +8,7 @@ enum TopicSummary {
         let figures = TopicFigures.all([topic], person)[topic.name]
         let size = TopicFigures.sizes([topic], person)[topic.name]
         // Whoever must not see the settings sees the rest.
-        let settings: [ConfigEntry]? = try? person.ask { admin, deadline, done in
-            admin.describeConfigs(.topic(topic.name), deadline: deadline, completion: done)
-        }
+        let settings: [ConfigEntry]? = try? person.ask { $0.describeConfigs(.topic(topic.name), completion: $1) }
         let values = Dictionary((settings ?? []).map { ($0.name, $0.value ?? "") }) { first, _ in first }
         var facts: [(name: String, value: Html)] = []
         if let figures {
