@@ -1,6 +1,6 @@
 // Filters for access rules as requests have them. The number 1 stands for all.
 
-internal import Basics
+import Basics
 package import WireProtocol
 
 extension AccessFilter {

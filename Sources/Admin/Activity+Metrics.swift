@@ -1,9 +1,9 @@
 // The charts of the console show a few of the metrics.
 
-internal import Basics
-internal import Client
-internal import Console
-internal import Monitoring
+import Basics
+import Client
+import Console
+import Monitoring
 
 extension Activity {
     func add(_ families: [MetricFamily], at time: Timestamp) {

@@ -1,15 +1,15 @@
 // The admin listener of a node: metrics and health by HTTP. It serves from before the logs are opened until the process ends.
 
-internal import Basics
+import Basics
 package import Broker
-internal import Console
+import Console
 package import Configuration
 package import Environment
-internal import Http
+import Http
 package import Log
 package import Metadata
-internal import Monitoring
-internal import Synchronization
+import Monitoring
+import Synchronization
 
 /// The node of this process; nil while its logs are being opened.
 private final class SharedBroker: Sendable {

@@ -1,11 +1,11 @@
 // How the console of a node connects to it: at a listener for clients where they log in with a password, or else at one without a
 // login.
 
-internal import Broker
-internal import Configuration
-internal import Console
-internal import Environment
-internal import Security
+import Broker
+import Configuration
+import Console
+import Environment
+import Security
 
 extension ConsoleEntry {
     /// `broker` is nil while the node opens its logs.

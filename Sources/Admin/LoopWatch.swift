@@ -1,9 +1,9 @@
 // Whether the event loops of a node run: each request for the liveness sends them a message. Nothing runs between two requests.
 
-internal import Basics
-internal import Environment
-internal import Http
-internal import Synchronization
+import Basics
+import Environment
+import Http
+import Synchronization
 
 final class LoopWatch: Sendable {
     /// A probe gets its response within this time. Kubernetes waits one second.

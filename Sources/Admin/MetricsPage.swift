@@ -1,9 +1,9 @@
 // The response to a request for metrics: its format, and its compression.
 
-internal import Bytes
-internal import Http
-internal import Monitoring
-internal import Records
+import Bytes
+import Http
+import Monitoring
+import Records
 
 enum MetricsPage {
     /// A shorter page is not worth the compression.

@@ -1,12 +1,12 @@
 // DescribeAcls: the access rules that match a filter. The controller responds to CreateAcls and DeleteAcls.
 
-internal import Access
-internal import Basics
-internal import ClusterImage
-internal import Metadata
-internal import Replicas
-internal import Serving
-internal import WireProtocol
+import Access
+import Basics
+import ClusterImage
+import Metadata
+import Replicas
+import Serving
+import WireProtocol
 
 enum AclsHandler {
     private typealias Rules = DescribeAclsResponse.DescribeAclsResource

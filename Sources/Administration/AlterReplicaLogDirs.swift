@@ -1,11 +1,11 @@
 // AlterReplicaLogDirs (KIP-113): starts folder moves of this broker's replicas. The response says whether the moves have
 // started; DescribeLogDirs shows their progress. A request that names the replica's present log directory cancels its move.
 
-internal import Basics
-internal import ClusterImage
-internal import Replicas
-internal import Serving
-internal import WireProtocol
+import Basics
+import ClusterImage
+import Replicas
+import Serving
+import WireProtocol
 
 enum AlterReplicaLogDirsHandler {
     private typealias Topic = AlterReplicaLogDirsResponse.AlterReplicaLogDirTopicResult

@@ -1,10 +1,10 @@
 // The APIs by which people and their tools look after a cluster, beside those of `Serving`.
 
-internal import Metadata
-internal import Monitoring
+import Metadata
+import Monitoring
 package import Serving
-internal import Sharing
-internal import WireProtocol
+import Sharing
+import WireProtocol
 
 extension ApiTable {
     /// All APIs of a node.

@@ -1,17 +1,17 @@
 // Changes of the certificates of a listener by AlterConfigs (KIP-226). The broker of the listener checks that it can use them
 // before the controller stores the change. It reads the files again even if their names stay the same.
 
-internal import Access
-internal import Authorization
-internal import Basics
-internal import ClusterImage
-internal import Configuration
-internal import Controller
-internal import Environment
-internal import Metadata
-internal import Replicas
-internal import Serving
-internal import WireProtocol
+import Access
+import Authorization
+import Basics
+import ClusterImage
+import Configuration
+import Controller
+import Environment
+import Metadata
+import Replicas
+import Serving
+import WireProtocol
 
 /// AlterConfigs or IncrementalAlterConfigs.
 protocol AlterRequest: ControllerRequest, AlterConfigsRequestMessage {

@@ -1,18 +1,18 @@
 // GetTelemetrySubscriptions and PushTelemetry (KIP-714): clients ask which metrics they shall push, and push them.
 // `TelemetryTable` decides.
 
-internal import Authorization
-internal import Basics
-internal import Bytes
-internal import Configuration
-internal import Environment
-internal import Metadata
-internal import Records
-internal import Replicas
-internal import Serving
-internal import Synchronization
-internal import Telemetry
-internal import WireProtocol
+import Authorization
+import Basics
+import Bytes
+import Configuration
+import Environment
+import Metadata
+import Records
+import Replicas
+import Serving
+import Synchronization
+import Telemetry
+import WireProtocol
 
 enum ClientMetricsHandler {
     static func subscribe(_ request: GetTelemetrySubscriptionsRequest, _ call: Call) {

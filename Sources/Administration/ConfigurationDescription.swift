@@ -1,8 +1,8 @@
 // The description of a resource for DescribeConfigs: each key with its value and with all sources that set one.
 
-internal import ClusterImage
-internal import Configuration
-internal import WireProtocol
+import ClusterImage
+import Configuration
+import WireProtocol
 
 struct ConfigurationDescription {
     typealias Entry = DescribeConfigsResponse.DescribeConfigsResourceResult

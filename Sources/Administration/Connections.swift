@@ -1,14 +1,14 @@
 // Lists the connections of this node, and closes one, for people who look after it.
 
-internal import Access
-internal import Authorization
-internal import Basics
-internal import Controller
-internal import Environment
-internal import Metadata
-internal import Monitoring
-internal import Serving
-internal import WireProtocol
+import Access
+import Authorization
+import Basics
+import Controller
+import Environment
+import Metadata
+import Monitoring
+import Serving
+import WireProtocol
 
 /// The entries `connection.<number>`: client id, software, version, principal, address, listener, then milliseconds since its
 /// begin, since the last request or response, and until the end of a quota's wait (empty without one); then the bytes that it receives and

@@ -1,14 +1,14 @@
 // Delegation tokens (KIP-48, KIP-373): who may ask for them, and the list of them. The controller handles the other requests.
 
-internal import Basics
-internal import Bytes
-internal import ClusterImage
-internal import Configuration
-internal import Metadata
-internal import Replicas
-internal import Security
-internal import Serving
-internal import WireProtocol
+import Basics
+import Bytes
+import ClusterImage
+import Configuration
+import Metadata
+import Replicas
+import Security
+import Serving
+import WireProtocol
 
 enum DelegationTokensHandler {
     /// Whether the client may ask for tokens at all: it must be known, by something else than a token.

@@ -2,17 +2,17 @@
 // cannot lie below the new start, and writes the log start checkpoint. The response leaves when all live replicas have the new
 // start, as their fetches say, or with REQUEST_TIMED_OUT.
 
-internal import Basics
-internal import ClusterImage
-internal import Configuration
-internal import Controller
-internal import Environment
-internal import Log
-internal import Metadata
-internal import Replicas
-internal import Replication
-internal import Serving
-internal import WireProtocol
+import Basics
+import ClusterImage
+import Configuration
+import Controller
+import Environment
+import Log
+import Metadata
+import Replicas
+import Replication
+import Serving
+import WireProtocol
 
 /// One DeleteRecords request in flight. Owner: the loop of its connection.
 final class DeleteRecordsOperation {

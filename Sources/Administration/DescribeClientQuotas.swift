@@ -1,9 +1,9 @@
 // DescribeClientQuotas: the quotas as this node knows them. The controller handles changes.
 
-internal import ClusterImage
-internal import Replicas
-internal import Serving
-internal import WireProtocol
+import ClusterImage
+import Replicas
+import Serving
+import WireProtocol
 
 enum DescribeClientQuotasHandler {
     static func handle(_ request: DescribeClientQuotasRequest, _ call: Call) {

@@ -1,12 +1,12 @@
 // DescribeCluster (KIP-700): the nodes that a client can reach. On a listener for clients they are brokers, on a listener for
 // controllers they are controllers (KIP-919). Tools with `--bootstrap-controller` send it first.
 
-internal import Basics
-internal import ClusterImage
-internal import Metadata
-internal import Replicas
-internal import Serving
-internal import WireProtocol
+import Basics
+import ClusterImage
+import Metadata
+import Replicas
+import Serving
+import WireProtocol
 
 enum DescribeClusterHandler {
     /// The kind of nodes behind a listener.

@@ -1,14 +1,14 @@
 // DescribeConfigs: all keys of a topic, a broker, a group or a client metrics subscription, with their values and sources
 // (`ConfigurationDescription`).
 
-internal import Authorization
-internal import Basics
-internal import ClusterImage
-internal import Controller
-internal import Metadata
-internal import Replicas
-internal import Serving
-internal import WireProtocol
+import Authorization
+import Basics
+import ClusterImage
+import Controller
+import Metadata
+import Replicas
+import Serving
+import WireProtocol
 
 enum DescribeConfigsHandler {
     static func handle(_ request: DescribeConfigsRequest, _ call: Call) {

@@ -1,14 +1,14 @@
 // DescribeLogDirs: the log directories of this node, the partitions in them, and the free space. The pool collects this, since
 // it may wait for the disks.
 
-internal import Basics
-internal import Environment
-internal import Log
-internal import Metadata
-internal import Replicas
-internal import Replication
-internal import Serving
-internal import WireProtocol
+import Basics
+import Environment
+import Log
+import Metadata
+import Replicas
+import Replication
+import Serving
+import WireProtocol
 
 enum DescribeLogDirsHandler {
     static func handle(_ request: DescribeLogDirsRequest, _ call: Call) {

@@ -1,11 +1,11 @@
 // DescribeProducers (KIP-664): the producer states of a partition with their open transactions.
 
-internal import Basics
-internal import Log
-internal import Replicas
-internal import Replication
-internal import Serving
-internal import WireProtocol
+import Basics
+import Log
+import Replicas
+import Replication
+import Serving
+import WireProtocol
 
 enum DescribeProducersHandler {
     static func handle(_ request: DescribeProducersRequest, _ call: Call) {

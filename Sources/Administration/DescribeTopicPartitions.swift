@@ -1,12 +1,12 @@
 // DescribeTopicPartitions (KIP-966): topics with their eligible leader replicas, sorted by name, one page per request. A page
 // has a limited number of partitions. Its cursor says where the next page begins.
 
-internal import Basics
-internal import ClusterImage
-internal import Controller
-internal import Replicas
-internal import Serving
-internal import WireProtocol
+import Basics
+import ClusterImage
+import Controller
+import Replicas
+import Serving
+import WireProtocol
 
 enum DescribeTopicPartitionsHandler {
     private typealias Response = DescribeTopicPartitionsResponse

@@ -1,13 +1,13 @@
 // What has changed in the cluster lately. The entries `event.<number>`, newest first: time in milliseconds since 1970, a word for
 // the kind, a detail, the number of things that have changed, the first of them, and the new value of a setting.
 
-internal import Authorization
-internal import Basics
-internal import Environment
-internal import Metadata
-internal import Replicas
-internal import Serving
-internal import WireProtocol
+import Authorization
+import Basics
+import Environment
+import Metadata
+import Replicas
+import Serving
+import WireProtocol
 
 enum EventExplanation {
     private static let countMax = 300

@@ -1,13 +1,13 @@
 // What the brokers of Martlet say beyond Kafka's protocol: as entries of DescribeConfigs, under resource types that only Martlet
 // has (Docs/decisions/0006).
 
-internal import Authorization
-internal import Basics
-internal import Environment
-internal import Monitoring
-internal import Serving
-internal import Sharing
-internal import WireProtocol
+import Authorization
+import Basics
+import Environment
+import Monitoring
+import Serving
+import Sharing
+import WireProtocol
 
 /// The explanations that a request has asked for.
 struct Explanations {

@@ -10,11 +10,11 @@
 //
 // `progress.<partition>.<topic>`: milliseconds since the committed offset has changed, or since members read a topic without one
 
-internal import Authorization
-internal import Basics
-internal import Groups
-internal import Serving
-internal import WireProtocol
+import Authorization
+import Basics
+import Groups
+import Serving
+import WireProtocol
 
 enum GroupExplanations {
     typealias Result = DescribeConfigsResponse.DescribeConfigsResult

@@ -1,11 +1,11 @@
 // ListConfigResources (KIP-1142): all resources that can have a configuration. Version 0 lists only client metrics
 // subscriptions (KIP-714).
 
-internal import Basics
-internal import ClusterImage
-internal import Replicas
-internal import Serving
-internal import WireProtocol
+import Basics
+import ClusterImage
+import Replicas
+import Serving
+import WireProtocol
 
 enum ListConfigResourcesHandler {
     private typealias Kind = ConfigurationResource.Kind

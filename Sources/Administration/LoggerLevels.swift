@@ -2,15 +2,15 @@
 // IncrementalAlterConfigs changes them until the process ends. The node that gets the request changes its own loggers, and
 // forwards the rest of the request to the controller.
 
-internal import Access
-internal import Authorization
-internal import Basics
-internal import ClusterImage
-internal import Controller
-internal import Environment
-internal import Metadata
-internal import Serving
-internal import WireProtocol
+import Access
+import Authorization
+import Basics
+import ClusterImage
+import Controller
+import Environment
+import Metadata
+import Serving
+import WireProtocol
 
 enum LoggerLevels {
     private typealias Resource = IncrementalAlterConfigsRequest.AlterConfigsResource

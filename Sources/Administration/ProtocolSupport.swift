@@ -1,7 +1,7 @@
 // The APIs and versions that this broker serves. `Docs/protocol-support.md` is this text.
 
-internal import Serving
-internal import WireProtocol
+import Serving
+import WireProtocol
 
 package enum ProtocolSupport {
     /// Versions of the APIs on listeners for clients, by API key.

@@ -1,12 +1,12 @@
 // What clients were refused at this node lately. The entries `rejection.<number>`, newest first: time in milliseconds since 1970, principal,
 // operation, type and name of the resource, address of the client, and how often.
 
-internal import Access
-internal import Authorization
-internal import Basics
-internal import Metadata
-internal import Serving
-internal import WireProtocol
+import Access
+import Authorization
+import Basics
+import Metadata
+import Serving
+import WireProtocol
 
 enum RejectionExplanation {
     static func explain(_ names: [String], _ call: Call, _ completion: @escaping ([String: Explanations.Result]) -> Void) {

@@ -1,9 +1,9 @@
 // DescribeUserScramCredentials: the users with SCRAM credentials. The controller handles changes.
 
-internal import ClusterImage
-internal import Replicas
-internal import Serving
-internal import WireProtocol
+import ClusterImage
+import Replicas
+import Serving
+import WireProtocol
 
 enum ScramUsersHandler {
     private typealias Result = DescribeUserScramCredentialsResponse.DescribeUserScramCredentialsResult

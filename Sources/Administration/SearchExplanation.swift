@@ -7,17 +7,17 @@
 //
 // A thread with a low priority searches for a short time (`TextSearch.time`). The client then asks for the rest.
 
-internal import Authorization
-internal import Basics
-internal import Bytes
-internal import Environment
-internal import Log
-internal import Metadata
-internal import Records
-internal import Replicas
-internal import Replication
-internal import Serving
-internal import WireProtocol
+import Authorization
+import Basics
+import Bytes
+import Environment
+import Log
+import Metadata
+import Records
+import Replicas
+import Replication
+import Serving
+import WireProtocol
 
 enum SearchExplanation {
     private static let type = DescribeConfigsRequest.searchType

@@ -1,13 +1,13 @@
 // Changes of client metrics subscriptions by AlterConfigs (KIP-714). The broker checks the regular expressions in them, since the
 // controller's decisions use none.
 
-internal import Access
-internal import Authorization
-internal import ClusterImage
-internal import Controller
-internal import Serving
-internal import Telemetry
-internal import WireProtocol
+import Access
+import Authorization
+import ClusterImage
+import Controller
+import Serving
+import Telemetry
+import WireProtocol
 
 enum SubscriptionChanges {
     static func handle(_ request: some AlterRequest, _ call: Call) { forward(request, for: call) { call.answer($0) } }

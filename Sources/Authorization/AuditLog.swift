@@ -4,7 +4,7 @@
 package import Access
 package import Basics
 package import Environment
-internal import Synchronization
+import Synchronization
 package import WireProtocol
 
 /// The request that asks for a right.

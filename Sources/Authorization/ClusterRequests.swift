@@ -1,7 +1,7 @@
 // Requests that look at the cluster, its topics and its nodes.
 
 package import Access
-internal import Basics
+import Basics
 package import ClusterImage
 package import WireProtocol
 

@@ -1,8 +1,8 @@
 // Requests of the members of groups, and of those who look at groups.
 
-internal import Access
-internal import Basics
-internal import ClusterImage
+import Access
+import Basics
+import ClusterImage
 package import WireProtocol
 
 // MARK: Members

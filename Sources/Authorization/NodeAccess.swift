@@ -5,7 +5,7 @@ package import Basics
 package import ClusterImage
 package import Configuration
 package import Environment
-internal import Synchronization
+import Synchronization
 
 /// Any thread may call.
 package final class NodeAccess: Sendable {

@@ -1,8 +1,8 @@
 // OffsetFetch: one group in old versions, several in new ones. An old request is handled as one for a single group.
 
-internal import Access
-internal import Basics
-internal import ClusterImage
+import Access
+import Basics
+import ClusterImage
 package import WireProtocol
 
 extension OffsetFetchRequest: GuardedRequest {

@@ -1,7 +1,7 @@
 // Requests that write, read and delete records.
 
-internal import Access
-internal import Basics
+import Access
+import Basics
 package import WireProtocol
 
 extension ProduceRequest: GuardedRequest {

@@ -1,6 +1,6 @@
 // Requests for share groups, of members and of tools.
 
-internal import Access
+import Access
 package import WireProtocol
 
 extension ShareGroupHeartbeatResponse: ResponseWithErrorCode {}

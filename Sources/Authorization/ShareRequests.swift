@@ -1,7 +1,7 @@
 // The rights of members of share groups: Read on the group, and on each topic from which they get records. The leader of a share partition
 // asks for the topics, since a session names them once.
 
-internal import Access
+import Access
 package import WireProtocol
 
 extension ShareFetchRequest: GuardedRequest {

@@ -1,6 +1,6 @@
 // Requests for the stored state of share groups, which only nodes send to each other. Without the right the response is empty.
 
-internal import Access
+import Access
 package import WireProtocol
 
 package protocol GuardedShareStateRequest: GuardedRequest {}

@@ -1,7 +1,7 @@
 // Requests of transactional producers, and those about their transactions. Nodes send some of them to each other.
 
-internal import Access
-internal import Basics
+import Access
+import Basics
 package import WireProtocol
 
 extension AddPartitionsToTxnResponse: ResponseWithErrorCode {}

@@ -1,6 +1,6 @@
 // Collects the results of several event loops or requests.
 
-internal import Synchronization
+import Synchronization
 
 /// Any thread may call.
 package final class ResultCollector<Value: Sendable>: Sendable {

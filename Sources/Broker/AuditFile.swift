@@ -1,10 +1,10 @@
 // The file that `martlet.audit.log` names. The pool writes it, so that no loop waits for the disk. While the disk is slow, some lines are
 // held; what does not fit is counted, and the log of the node says so.
 
-internal import Bytes
-internal import Configuration
-internal import Environment
-internal import Synchronization
+import Bytes
+import Configuration
+import Environment
+import Synchronization
 
 final class AuditFile: Sendable {
     /// Bytes of lines that wait for the pool.

@@ -1,13 +1,13 @@
 // Reacts to log directories that fail or are cordoned: reports them to the controller, and stops the node if it cannot run
 // without one.
 
-internal import Basics
-internal import ClusterImage
-internal import Environment
-internal import Log
-internal import Metadata
-internal import Replicas
-internal import Synchronization
+import Basics
+import ClusterImage
+import Environment
+import Log
+import Metadata
+import Replicas
+import Synchronization
 
 extension Broker {
     /// Begins to watch the log directories. Call it before the node serves.

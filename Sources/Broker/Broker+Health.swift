@@ -1,16 +1,16 @@
 // What others watch a node by: its metrics, and whether it is ready for clients. For the latter its own state counts alone:
 // replicas that are missing elsewhere would take healthy nodes out of service.
 
-internal import Basics
-internal import ClusterImage
-internal import Configuration
-internal import Environment
-internal import Log
-internal import Metadata
+import Basics
+import ClusterImage
+import Configuration
+import Environment
+import Log
+import Metadata
 package import Monitoring
-internal import Replicas
-internal import Replication
-internal import Serving
+import Replicas
+import Replication
+import Serving
 
 extension Broker {
     /// A sync that a topic asks for may be overdue by so much.

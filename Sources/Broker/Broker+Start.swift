@@ -1,20 +1,20 @@
 // Starts a node: opens the log directories, loads the metadata, opens the logs, listens, joins the quorum, registers, serves
 // clients. A stop during the start waits for its end (`Broker+Stop`).
 
-internal import Access
-internal import Authorization
-internal import Basics
-internal import ClusterImage
+import Access
+import Authorization
+import Basics
+import ClusterImage
 package import Configuration
-internal import Controller
+import Controller
 package import Environment
 package import Log
 package import Metadata
-internal import Replicas
-internal import Security
-internal import Administration
-internal import Serving
-internal import WireProtocol
+import Replicas
+import Security
+import Administration
+import Serving
+import WireProtocol
 
 extension Broker {
     /// Opens the log directories and listeners of a node. `completion` runs on loop 0 when the node serves clients, or when the

@@ -1,13 +1,13 @@
 // Stops a node: controlled shutdown, responses to the requests in flight, closing of the logs, markers of the clean shutdown. A
 // stop during the start waits for its end.
 
-internal import Basics
-internal import Environment
-internal import Log
+import Basics
+import Environment
+import Log
 package import Metadata
-internal import Raft
-internal import Replicas
-internal import Serving
+import Raft
+import Replicas
+import Serving
 
 extension Broker {
     /// Stops the node; `completion` runs on loop 0 when all data is on disk. Only the first call has an effect.

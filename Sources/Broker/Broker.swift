@@ -3,15 +3,15 @@
 
 package import Basics
 package import ClusterImage
-internal import Configuration
+import Configuration
 package import Environment
 package import Log
-internal import Metadata
+import Metadata
 package import Replicas
 package import Replication
 package import Security
-internal import Serving
-internal import Synchronization
+import Serving
+import Synchronization
 
 /// A running node. Any thread may call, unless said otherwise.
 package final class Broker: Sendable {

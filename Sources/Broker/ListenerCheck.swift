@@ -1,10 +1,10 @@
 // Checks the listeners of a node before it formats a directory or opens a log, so that a node that cannot serve changes
 // nothing.
 
-internal import Configuration
-internal import Environment
-internal import Metadata
-internal import Serving
+import Configuration
+import Environment
+import Metadata
+import Serving
 
 extension OpenedFolders {
     /// Throws if another process uses a port of the node, or if the machine does not have one of its addresses.

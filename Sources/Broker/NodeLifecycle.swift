@@ -5,14 +5,14 @@
 //
 // Owner: the controller's loop.
 
-internal import Basics
-internal import ClusterImage
-internal import Configuration
-internal import Controller
-internal import Environment
-internal import Log
-internal import Metadata
-internal import WireProtocol
+import Basics
+import ClusterImage
+import Configuration
+import Controller
+import Environment
+import Log
+import Metadata
+import WireProtocol
 
 final class NodeLifecycle {
     /// The node in its registration.

@@ -1,16 +1,16 @@
 // Opens the log directories when a node starts: locks them, compares their identities, formats them if all are empty, and loads
 // the metadata and the logs.
 
-internal import Basics
-internal import ClusterImage
-internal import Configuration
-internal import Controller
-internal import Environment
-internal import Log
-internal import Metadata
-internal import Raft
-internal import Replicas
-internal import WireProtocol
+import Basics
+import ClusterImage
+import Configuration
+import Controller
+import Environment
+import Log
+import Metadata
+import Raft
+import Replicas
+import WireProtocol
 
 /// The log directories of a starting node, with all that was loaded from them.
 struct OpenedFolders {

@@ -1,7 +1,7 @@
 // Reuse of large receive blocks. New memory from the kernel costs a page fault for each 4 KiB: more than the checksum of the
 // received bytes.
 
-internal import Synchronization
+import Synchronization
 
 /// A bounded store of free blocks in power-of-two sizes.
 ///

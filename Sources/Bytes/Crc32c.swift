@@ -1,6 +1,6 @@
 // CRC-32C, the checksum of record batches and producer snapshots. The C code is in `CLinux`.
 
-internal import CLinux
+import CLinux
 
 /// CRC-32C (Castagnoli) of `bytes`. `seed` is the checksum of the bytes before, 0 for none.
 package func crc32c(_ bytes: UnsafeRawBufferPointer, continuing seed: UInt32 = 0) -> UInt32 {

@@ -3,10 +3,10 @@
 // The channel sends ApiVersions in version 4. A peer without that version responds with error 35 in the format of version 0 and
 // names the versions that it supports (KIP-511). Then the channel repeats the request in the highest of those, or in version 0.
 
-internal import Basics
-internal import Bytes
-internal import Environment
-internal import WireProtocol
+import Basics
+import Bytes
+import Environment
+import WireProtocol
 
 extension Channel {
     /// The first version that the channel tries. Version 5 and later contain the id of the node, which is not always known.

@@ -7,7 +7,7 @@
 // channel is one connection: when it has closed, its owner makes a new channel after a backoff. Owner: its event loop. The
 // negotiation is in `Channel+Setup`.
 
-internal import Basics
+import Basics
 package import Bytes
 package import Environment
 package import WireProtocol

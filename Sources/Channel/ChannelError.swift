@@ -1,6 +1,6 @@
 // Errors of one outgoing connection. An error code inside a response is no error here: the caller gets the response.
 
-internal import Bytes
+import Bytes
 package import Environment
 package import WireProtocol
 

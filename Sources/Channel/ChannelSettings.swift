@@ -1,6 +1,6 @@
 // The settings of a channel.
 
-internal import Basics
+import Basics
 
 /// Names and limits of a channel.
 package struct ChannelSettings: Sendable {

@@ -1,6 +1,6 @@
 // What channels send and receive, for metrics.
 
-internal import Synchronization
+import Synchronization
 
 /// Counts of one or more channels. Any thread may call.
 package final class ChannelTraffic: Sendable {

@@ -3,9 +3,9 @@
 // A broker responds in the order of the requests. A response whose correlation id is not that of the oldest request is a
 // violation of the protocol.
 
-internal import Basics
-internal import Bytes
-internal import WireProtocol
+import Basics
+import Bytes
+import WireProtocol
 
 /// Gets the frame of a response and its version, or an error.
 typealias ResponseHandler = (Result<ByteSlice, ChannelError>, _ version: Int16) -> Void

@@ -1,6 +1,6 @@
 // Parses addresses of brokers in the forms that `advertised.listeners`, environment files and URLs use.
 
-internal import Basics
+import Basics
 package import Environment
 
 /// Why a list of brokers is invalid.

@@ -3,9 +3,9 @@
 // The client connects to the brokers that the metadata names, and then to the bootstrap addresses. So it finds the cluster again
 // after all known brokers were replaced (KIP-899). Owner: the client's event loop.
 
-internal import Basics
-internal import Channel
-internal import Environment
+import Basics
+import Channel
+import Environment
 
 /// The channels of one client.
 final class BrokerChannels {

@@ -1,7 +1,7 @@
 // The errors of a client's operations.
 
 package import Channel
-internal import Environment
+import Environment
 package import WireProtocol
 
 /// Why one attempt of an operation failed.

@@ -1,8 +1,8 @@
 // Metadata requests: one at a time, for the topics of all callers.
 
 package import Basics
-internal import Environment
-internal import WireProtocol
+import Environment
+import WireProtocol
 
 /// The metadata request in flight and the callers of the next one.
 struct MetadataRefresh {

@@ -1,6 +1,6 @@
 // Groups partitions by their topics, as most requests have them.
 
-internal import Basics
+import Basics
 
 /// The partition numbers of each topic, sorted.
 func byTopic(_ partitions: [TopicPartition]) -> [(topic: String, numbers: [Int32])] {

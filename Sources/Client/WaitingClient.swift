@@ -1,9 +1,9 @@
 // A client for threads that wait for each response: those of commands, and those that make pages.
 
 package import Basics
-internal import Environment
+import Environment
 package import Records
-internal import WireProtocol
+import WireProtocol
 
 /// Any thread but that of the event loop may call.
 package protocol WaitingClient: Sendable {

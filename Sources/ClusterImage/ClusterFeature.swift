@@ -6,7 +6,7 @@
 // release of Martlet: `ReleaseSurvey` finds out which. `Docs/hacking.md` says how to add a feature.
 
 package import Basics
-internal import WireProtocol
+import WireProtocol
 
 /// What a node runs that has no `martlet.version` in its registration.
 package enum UnversionedSoftware: Sendable {

@@ -3,7 +3,7 @@
 // Invariant: an empty image that replays `records` equals this one, except for `endOffset`. The order is Kafka's: features,
 // nodes, topics with their partitions, configurations, then the records of features that are not served.
 
-internal import Basics
+import Basics
 package import WireProtocol
 
 /// A metadata record and the version of its format.

@@ -1,6 +1,6 @@
 // The quotas of clients (KIP-13, KIP-546), as the metadata has them: which limit is for whom, and which one counts where several do.
 
-internal import Basics
+import Basics
 package import WireProtocol
 
 /// What a quota limits.

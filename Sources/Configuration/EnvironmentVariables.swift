@@ -4,7 +4,7 @@
 // Other programs also set variables that begin with KAFKA_: Kafka's scripts and tools, and Kubernetes for a service with the name
 // kafka. These must not prevent a start.
 
-internal import Basics
+import Basics
 
 /// Returns the keys with values from environment variables. Variables that match no key are ignored.
 package func parseEnvironment(_ variables: [(name: String, value: String)]) -> [ConfiguredValue] {

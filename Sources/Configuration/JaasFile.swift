@@ -1,7 +1,7 @@
 // The file of logins that a Java program is given by `-Djava.security.auth.login.config`. As in Kafka, the section `clients.KafkaServer`
 // is for the listener CLIENTS, and `KafkaServer` for all others; keys of the configuration override both.
 
-internal import Basics
+import Basics
 
 package struct JaasFile: Sendable {
     /// The key that names the file. KAFKA_OPTS sets it, too.

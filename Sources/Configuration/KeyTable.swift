@@ -13,7 +13,7 @@
 //     support  works; pointless (Martlet has nothing that the key could tune); later (not supported, only sizes or tunes);
 //              refused (not supported, and ignoring it would weaken security or durability)
 
-internal import Basics
+import Basics
 
 /// A configuration key.
 package struct ConfigurationKey: Sendable {

@@ -1,7 +1,7 @@
 // Detects common mistakes in values: quotes, comments after a value, units, variables, wrong case. An invalid value is an error
 // that contains the probable correct value.
 
-internal import Basics
+import Basics
 
 /// Characters in a value that the broker does not interpret, although the author probably expects it.
 struct TypingMistake {

@@ -2,12 +2,12 @@
 // `Screens` has the pages. The threads and connections behind them are made for the first request, so that a node without
 // visitors has none.
 
-internal import Basics
-internal import Bytes
-internal import Environment
+import Basics
+import Bytes
+import Environment
 package import Http
-internal import Reactor
-internal import Synchronization
+import Reactor
+import Synchronization
 
 /// Any thread may call.
 package final class Console: Sendable {

@@ -1,8 +1,8 @@
 // Access rules: each is a record of the metadata with an id of its own.
 
-internal import Access
-internal import Basics
-internal import ClusterImage
+import Access
+import Basics
+import ClusterImage
 package import WireProtocol
 
 extension Controller {

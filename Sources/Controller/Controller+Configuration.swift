@@ -1,7 +1,7 @@
 // Changes and descriptions of dynamic configurations: which keys exist, which values they accept, and which layer a value comes
 // from.
 
-internal import Basics
+import Basics
 package import ClusterImage
 package import Configuration
 package import WireProtocol

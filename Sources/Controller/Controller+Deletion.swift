@@ -1,8 +1,8 @@
 // Deletion of topics.
 
-internal import Basics
-internal import ClusterImage
-internal import Configuration
+import Basics
+import ClusterImage
+import Configuration
 package import WireProtocol
 
 extension Controller {

@@ -5,7 +5,7 @@
 
 package import Basics
 package import ClusterImage
-internal import Configuration
+import Configuration
 package import WireProtocol
 
 extension Controller {

@@ -4,8 +4,8 @@
 // support a level.
 
 package import Basics
-internal import ClusterImage
-internal import Configuration
+import ClusterImage
+import Configuration
 package import WireProtocol
 
 extension Controller {

@@ -1,8 +1,8 @@
 // AlterPartition: a leader asks for another ISR (KIP-497). The controller rejects a request with an old partition epoch, so that
 // the leader does not overwrite an election.
 
-internal import Basics
-internal import ClusterImage
+import Basics
+import ClusterImage
 package import WireProtocol
 
 extension Controller {

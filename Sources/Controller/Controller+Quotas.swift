@@ -1,7 +1,7 @@
 // Changes of client quotas (KIP-546). Each entity succeeds or fails alone.
 
-internal import Basics
-internal import ClusterImage
+import Basics
+import ClusterImage
 package import WireProtocol
 
 extension Controller {

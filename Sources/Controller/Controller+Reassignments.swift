@@ -2,7 +2,7 @@
 // removes the old ones. Meanwhile the partition has `adding` and `removing` replicas.
 
 package import Basics
-internal import ClusterImage
+import ClusterImage
 package import WireProtocol
 
 extension Controller {

@@ -2,7 +2,7 @@
 
 package import Basics
 package import ClusterImage
-internal import Configuration
+import Configuration
 package import WireProtocol
 
 /// The features that this release supports, with their levels and the initial level of a new cluster.

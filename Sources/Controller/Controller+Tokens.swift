@@ -4,7 +4,7 @@
 
 package import Basics
 package import ClusterImage
-internal import Configuration
+import Configuration
 package import WireProtocol
 
 /// The new end of a token, or why it has none.

@@ -1,8 +1,8 @@
 // Creation of topics, and additional partitions.
 
 package import Basics
-internal import ClusterImage
-internal import Configuration
+import ClusterImage
+import Configuration
 package import WireProtocol
 
 extension Controller {

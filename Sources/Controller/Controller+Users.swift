@@ -1,8 +1,8 @@
 // Users with passwords (SCRAM): their credentials are records of the metadata. The passwords themselves never come here.
 
-internal import Basics
+import Basics
 package import Bytes
-internal import ClusterImage
+import ClusterImage
 package import WireProtocol
 
 /// What is kept of a salted password.

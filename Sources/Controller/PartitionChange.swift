@@ -7,8 +7,8 @@
 // `min.insync.replicas`.
 
 package import Basics
-internal import ClusterImage
-internal import WireProtocol
+import ClusterImage
+import WireProtocol
 
 /// A change of one partition, from which `record` makes the record.
 package struct PartitionChange: Sendable {

@@ -2,9 +2,9 @@
 // of a new replica nor accept a connection to delete the topic. So each broker tells the active controller how many replicas it has
 // files for, and the controller rejects more.
 
-internal import Basics
-internal import ClusterImage
-internal import WireProtocol
+import Basics
+import ClusterImage
+import WireProtocol
 
 /// How many more replicas each broker can open. There is no limit for a broker that has not reported one.
 struct ReplicaRoom {

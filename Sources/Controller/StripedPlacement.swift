@@ -8,7 +8,7 @@
 // Each partition begins one rack after the one before. After as many partitions as there are active brokers the order is
 // shuffled, so that the same sets of brokers do not repeat.
 
-internal import Basics
+import Basics
 
 /// The placement of the partitions of one request.
 struct StripedPlacement {

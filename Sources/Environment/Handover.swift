@@ -1,6 +1,6 @@
 // Values that threads of a node share or pass to each other, without a message to an event loop.
 
-internal import Synchronization
+import Synchronization
 
 /// A counter that several threads decrement.
 package final class SharedCounter: Sendable {

@@ -2,8 +2,8 @@
 //
 //     2026-11-21T09:15:38.123Z INFO broker started listeners=PLAINTEXT://127.0.0.1:9092 node=1
 
-internal import Basics
-internal import Synchronization
+import Basics
+import Synchronization
 
 /// Writes log lines. Any thread may call. Leaves out lines below the level of their component, which may change at run time
 /// (KIP-412), and counts and leaves out lines of one kind beyond a few per second.

@@ -5,9 +5,9 @@
 // of such records, and forgets it at the commit. So a read costs only as much as the group has uncommitted changes, and many members
 // that come at once cost one copy of their group.
 
-internal import Basics
-internal import Coordination
-internal import WireProtocol
+import Basics
+import Coordination
+import WireProtocol
 
 /// A group before an uncommitted change.
 enum FormerGroup: Sendable {

@@ -1,7 +1,7 @@
 // ListGroups, DescribeGroups and DeleteGroups. Lists and descriptions have the committed state only.
 
-internal import Basics
-internal import Bytes
+import Basics
+import Bytes
 package import Coordination
 package import WireProtocol
 

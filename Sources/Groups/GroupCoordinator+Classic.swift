@@ -1,7 +1,7 @@
 // JoinGroup, SyncGroup, Heartbeat and LeaveGroup: each goes to the group of its kind, or gets an error if there is no group.
 
-internal import Basics
-internal import Bytes
+import Basics
+import Bytes
 package import Coordination
 package import WireProtocol
 

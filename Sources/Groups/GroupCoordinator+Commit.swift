@@ -4,11 +4,11 @@
 // Rule: the offsets of a commit are written in one batch, or not at all. An offset whose metadata text is too long is left out;
 // any other error rejects the whole commit.
 
-internal import Basics
-internal import Bytes
-internal import ClusterImage
+import Basics
+import Bytes
+import ClusterImage
 package import Coordination
-internal import Records
+import Records
 package import WireProtocol
 
 extension GroupCoordinator {

@@ -3,8 +3,8 @@
 // Rule: a group is of one kind at a time. A group without members changes its kind when a member of the other kind joins. A group
 // with members is converted (`ClassicMembers`), and its waiting requests get REBALANCE_IN_PROGRESS.
 
-internal import Basics
-internal import Bytes
+import Basics
+import Bytes
 package import Coordination
 package import WireProtocol
 

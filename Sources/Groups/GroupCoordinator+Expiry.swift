@@ -3,10 +3,10 @@
 // counts from when the last member left. After the wall clock has jumped ahead, `Moment.expiryClock` stays behind for a while,
 // since expired offsets are lost for good. Marks of dead letters live as long as their topic.
 
-internal import Basics
-internal import ClusterImage
-internal import Coordination
-internal import WireProtocol
+import Basics
+import ClusterImage
+import Coordination
+import WireProtocol
 
 extension GroupCoordinator {
     /// Deletes expired offsets and groups.

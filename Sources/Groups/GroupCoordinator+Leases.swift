@@ -1,7 +1,7 @@
 // The coordinator's side of heartbeat leases: it grants them to the connections of members, and ends them. `HeartbeatLease`
 // explains what they are for.
 
-internal import Basics
+import Basics
 package import Coordination
 package import WireProtocol
 

@@ -1,8 +1,8 @@
 // OffsetFetch and OffsetDelete. The caller has replaced topic ids by names, and does the reverse with the response. OffsetCommit
 // is in `GroupCoordinator+Commit`.
 
-internal import Basics
-internal import ClusterImage
+import Basics
+import ClusterImage
 package import Coordination
 package import WireProtocol
 

@@ -1,9 +1,9 @@
 // The history of a group and its pauses, for `martlet` commands.
 
-internal import Basics
-internal import ClusterImage
+import Basics
+import ClusterImage
 package import Coordination
-internal import WireProtocol
+import WireProtocol
 
 extension GroupCoordinator {
     // MARK: History

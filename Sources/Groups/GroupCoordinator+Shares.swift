@@ -5,7 +5,7 @@
 // the share coordinator, then writes that it is done: a new coordinator finds what is half done and goes on.
 
 package import Basics
-internal import ClusterImage
+import ClusterImage
 package import Coordination
 package import WireProtocol
 

@@ -1,6 +1,6 @@
 // Offsets in transactions (KIP-98, KIP-447): they wait in the log for the marker of their transaction.
 
-internal import Basics
+import Basics
 package import Coordination
 
 /// The transaction that offsets belong to.

@@ -5,11 +5,11 @@
 // without members that only stores offsets has no record of its own: its offsets are enough.
 
 package import Basics
-internal import Bytes
+import Bytes
 package import ClusterImage
 package import Coordination
-internal import Records
-internal import WireProtocol
+import Records
+import WireProtocol
 
 /// The state of one partition of `__consumer_offsets`.
 package struct GroupCoordinator: CoordinatorCore {

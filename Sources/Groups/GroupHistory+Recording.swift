@@ -1,8 +1,8 @@
 // Events that the two kinds of groups record about their members. The texts are for people; programs use the kind of an event.
 
-internal import Basics
-internal import Coordination
-internal import WireProtocol
+import Basics
+import Coordination
+import WireProtocol
 
 extension ConsumerGroup {
     /// Records a heartbeat. The rebalance ends when all members have their target assignments.

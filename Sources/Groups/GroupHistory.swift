@@ -4,7 +4,7 @@
 // changes its kind. The number of events and the length of a reason are limited, since clients write some of the reasons.
 
 package import Basics
-internal import Coordination
+import Coordination
 
 /// An event in the history of a group.
 package struct GroupEvent: Hashable, Sendable {

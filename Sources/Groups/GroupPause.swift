@@ -4,11 +4,11 @@
 // survives restarts and is the same on every broker. Assignments of a paused group are made empty where they are made. This file
 // starts a rebalance when a pause begins or ends.
 
-internal import Basics
-internal import Bytes
-internal import ClusterImage
+import Basics
+import Bytes
+import ClusterImage
 package import Coordination
-internal import WireProtocol
+import WireProtocol
 
 extension GroupSettings {
     /// The configuration key of a group: the end of the pause in milliseconds of the wall clock, or -1 for a pause without an

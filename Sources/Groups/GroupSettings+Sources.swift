@@ -1,10 +1,10 @@
 // Where the settings of groups come from: the node's configuration, and that of one group (KIP-848) within the limits of the
 // node.
 
-internal import Basics
+import Basics
 package import ClusterImage
 package import Configuration
-internal import Records
+import Records
 
 extension GroupSettings {
     /// The key of the assignment interval, which can change at run time.

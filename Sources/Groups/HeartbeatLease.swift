@@ -6,7 +6,7 @@
 // decides as it would without leases.
 
 package import Basics
-internal import Synchronization
+import Synchronization
 
 /// The coordinator and one connection share this object, each on its event loop.
 package final class HeartbeatLease: Sendable {

@@ -4,7 +4,7 @@
 // ends later. So each offset has its position in the order of replay.
 
 package import Basics
-internal import WireProtocol
+import WireProtocol
 
 /// The committed offset of a group for a partition.
 package struct CommittedOffset: Hashable, Sendable {

@@ -1,6 +1,6 @@
 // One request to an HTTP server, by libevent's evhttp. The calling thread waits for the response.
 
-internal import CEvent
+import CEvent
 package import Environment
 
 package enum HttpClient {

@@ -1,9 +1,9 @@
 // One request with its response. Owner: the server's thread.
 
-internal import Basics
-internal import Bytes
-internal import CEvent
-internal import Reactor
+import Basics
+import Bytes
+import CEvent
+import Reactor
 
 /// A request that needs one response. Other threads keep it in `Confined`, and post to `server`.
 @safe

@@ -6,11 +6,11 @@
 // and closes those whose deadline has passed. At the limit, clients that keep the server waiting make room for new ones, so that
 // health checks always get through.
 
-internal import Basics
-internal import CEvent
-internal import Environment
-internal import Glibc
-internal import Reactor
+import Basics
+import CEvent
+import Environment
+import Glibc
+import Reactor
 
 /// Created by one thread and then used by the server's alone.
 @safe

@@ -1,11 +1,11 @@
 // An HTTP server by libevent's evhttp, on a thread of its own: neither a slow client nor a large page takes time from an event
 // loop of the node. `HttpLoop` has what runs on the thread.
 
-internal import Basics
-internal import CLinux
+import Basics
+import CLinux
 package import Environment
-internal import Reactor
-internal import Synchronization
+import Reactor
+import Synchronization
 
 /// An HTTP server. Any thread may call.
 package final class HttpServer: Confinement {

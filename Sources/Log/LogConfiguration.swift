@@ -1,6 +1,6 @@
 // The settings of one partition's log, as the topic's configuration gives them.
 
-internal import Basics
+import Basics
 
 /// When segments end, how they are indexed, and when they are deleted. The defaults are those of Kafka.
 package struct LogConfiguration: Hashable, Sendable {

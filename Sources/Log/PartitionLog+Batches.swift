@@ -3,7 +3,7 @@
 
 package import Basics
 package import Bytes
-internal import Environment
+import Environment
 package import Records
 
 /// A record batch in a segment's file.

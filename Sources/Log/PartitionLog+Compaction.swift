@@ -1,10 +1,10 @@
 // Compaction of a log: which segments may be compacted, and the replacement of segments while readers use them.
 
 package import Basics
-internal import Bytes
-internal import Environment
-internal import Records
-internal import Synchronization
+import Bytes
+import Environment
+import Records
+import Synchronization
 
 extension PartitionLog {
     /// The state of compaction.

@@ -3,9 +3,9 @@
 // Invariant: everything below the recovery point is synced: batches, the indexes of sealed segments, and producer snapshots. The
 // next start trusts it. A failed sync takes the log directory offline (`FolderFileSystem`), and nothing is synced there any more.
 
-internal import Environment
+import Environment
 package import Basics
-internal import Synchronization
+import Synchronization
 
 extension PartitionLog {
     /// What one sync makes durable.

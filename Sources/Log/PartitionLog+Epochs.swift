@@ -4,9 +4,9 @@
 // later ones from the batches. An epoch without a record may be forgotten.
 
 package import Basics
-internal import Environment
-internal import Records
-internal import Synchronization
+import Environment
+import Records
+import Synchronization
 
 extension PartitionLog {
     package var epochs: LeaderEpochs { readers.withLock { $0.epochs } }

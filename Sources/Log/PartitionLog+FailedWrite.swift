@@ -3,9 +3,9 @@
 // Invariant: nothing is written after bytes of a failed write. If they cannot be removed at once, the next write, roll or close
 // tries it again first, and fails if that fails.
 
-internal import Basics
-internal import Environment
-internal import Synchronization
+import Basics
+import Environment
+import Synchronization
 
 extension PartitionLog {
     /// The size of the active segment before a failed write, and the .log files of the segments that it and earlier ones began.

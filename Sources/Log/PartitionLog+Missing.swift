@@ -1,10 +1,10 @@
 // Detection of records that a log had when the node ran last and lacks now, and empty batches for offsets that no replica has.
 
 package import Basics
-internal import Bytes
-internal import Environment
-internal import Records
-internal import Synchronization
+import Bytes
+import Environment
+import Records
+import Synchronization
 
 /// What an earlier run of the node recorded about a log.
 package struct RememberedLog: Sendable {

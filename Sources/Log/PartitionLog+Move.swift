@@ -4,9 +4,9 @@
 // have begun go on with the old files, which they have open.
 
 package import Basics
-internal import Environment
+import Environment
 package import Records
-internal import Synchronization
+import Synchronization
 
 extension PartitionLog {
     /// Replaces the files of the log by those of the copy that `open` returns: it has the same records up to the same end, is synced,

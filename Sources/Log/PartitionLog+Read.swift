@@ -5,9 +5,9 @@
 
 package import Basics
 package import Bytes
-internal import Environment
-internal import Records
-internal import Synchronization
+import Environment
+import Records
+import Synchronization
 
 /// The result of a read.
 package struct LogRead: Sendable {

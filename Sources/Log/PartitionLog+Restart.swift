@@ -4,8 +4,8 @@
 // segment is created, and readers see it. Reads that have begun go on with the old files, which they have open.
 
 package import Basics
-internal import Environment
-internal import Synchronization
+import Environment
+import Synchronization
 
 extension PartitionLog {
     /// Deletes all records. The log is empty afterwards, and begins and ends at `offset`. No write may be in progress. Before it

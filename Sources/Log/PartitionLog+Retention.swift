@@ -3,8 +3,8 @@
 // synced; readers see the shorter list; the caller removes the renamed files after `file.delete.delay.ms`.
 
 package import Basics
-internal import Environment
-internal import Synchronization
+import Environment
+import Synchronization
 
 extension PartitionLog {
     /// Runs `body` while no other thread renames, removes or syncs files of the log. Throws `.closed` after `endMaintenance`.

@@ -4,9 +4,9 @@
 // never two of the three at the same time. So none of them can deadlock, and an event loop may take any of them.
 
 package import Basics
-internal import Environment
-internal import Records
-internal import Synchronization
+import Environment
+import Records
+import Synchronization
 
 extension PartitionLog {
     /// What the next append needs. The thread that has the append lane takes the lock to plan, write and publish; any thread

@@ -1,9 +1,9 @@
 // The searches of ListOffsets: the first record at or after a timestamp (KIP-79), and the greatest timestamp (KIP-734).
 
 package import Basics
-internal import Bytes
-internal import Environment
-internal import Records
+import Bytes
+import Environment
+import Records
 
 /// A record's timestamp and offset, as ListOffsets returns them.
 package struct TimestampedOffset: Hashable, Sendable {

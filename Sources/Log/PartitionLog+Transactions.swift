@@ -4,9 +4,9 @@
 // transactions begin above that offset, and an ended one counts as unstable until its marker is committed.
 
 package import Basics
-internal import Environment
+import Environment
 package import Records
-internal import Synchronization
+import Synchronization
 
 extension PartitionLog {
     package var producers: ProducerStates { writer.withLock { $0.producers } }

@@ -5,10 +5,10 @@
 // sending a removed range finds the file too short.
 
 package import Basics
-internal import Bytes
-internal import Environment
-internal import Records
-internal import Synchronization
+import Bytes
+import Environment
+import Records
+import Synchronization
 
 extension PartitionLog {
     /// Removes all batches that have `offset` or a later one, and returns the new log end offset. It is lower than `offset` if that

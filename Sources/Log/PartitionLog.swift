@@ -6,10 +6,10 @@
 // Invariant: every byte below the published end is part of a whole batch that was validated.
 
 package import Basics
-internal import Bytes
+import Bytes
 package import Environment
 package import Records
-internal import Synchronization
+import Synchronization
 
 /// A partition's log. `PartitionLog+State.swift` says which of the three locks guards what.
 package final class PartitionLog: Sendable {

@@ -3,13 +3,13 @@
 // The client works with callbacks on one event loop, which has a thread of its own. This module offers them as `async` calls,
 // which any task may make. Producing is in `ClusterProducer`, consuming in `ClusterRecords` and `GroupMember`.
 
-internal import Basics
-internal import Channel
-internal import Client
-internal import Environment
-internal import Reactor
-internal import Security
-internal import WireProtocol
+import Basics
+import Channel
+import Client
+import Environment
+import Reactor
+import Security
+import WireProtocol
 
 /// Why an operation failed.
 public struct ClusterError: Error, Hashable, Sendable, CustomStringConvertible {

@@ -1,10 +1,10 @@
 // Writing records from Swift programs. One producer serves any number of tasks and topics. It collects the records of all tasks
 // into batches, so that each `send` may wait for its own record at little cost.
 
-internal import Basics
-internal import Bytes
-internal import Client
-internal import Records
+import Basics
+import Bytes
+import Client
+import Records
 
 /// A record to be written.
 public struct OutgoingRecord: Sendable {

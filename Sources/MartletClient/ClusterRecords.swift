@@ -3,10 +3,10 @@
 // The event loop fetches ahead of the task that reads, up to the memory limit of the consumer. A slow task stops only the
 // fetching. The task decompresses the batches. `Subscription` connects the loop and the task.
 
-internal import Basics
-internal import Bytes
-internal import Client
-internal import Records
+import Basics
+import Bytes
+import Client
+import Records
 
 /// A record that was read.
 public struct IncomingRecord: Sendable {

@@ -4,12 +4,12 @@
 // error or cancellation leaves the loop, its last record does not count, and the next loop begins with it. The member commits at
 // an interval, by `commit()`, or both.
 
-internal import Basics
-internal import Client
-internal import Environment
-internal import Records
-internal import Synchronization
-internal import WireProtocol
+import Basics
+import Client
+import Environment
+import Records
+import Synchronization
+import WireProtocol
 
 /// Settings of a group member.
 public struct GroupOptions: Sendable {

@@ -1,6 +1,6 @@
 // A queue from the event loop to the task that reads, with the end of the stream or its error. At most one task waits at a time.
 
-internal import Synchronization
+import Synchronization
 
 package final class Inbox<Element: Sendable>: Sendable {
     private enum End { case over, failed(ClusterError) }

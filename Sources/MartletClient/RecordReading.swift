@@ -1,9 +1,9 @@
 // Iterates over fetched records for one loop of a task. When the loop ends early, the rest goes back to the inbox for the next
 // loop, or is released if it was withdrawn.
 
-internal import Basics
-internal import Client
-internal import Records
+import Basics
+import Client
+import Records
 
 final class RecordReading {
     private var fetched: FetchedRecords?

@@ -3,10 +3,10 @@
 // A record is accepted when the task requests the next element, so when the loop's body has completed. If `break`, an error or
 // cancellation leaves the loop, its last record is released: this member or another one gets it again.
 
-internal import Basics
-internal import Client
-internal import Environment
-internal import Synchronization
+import Basics
+import Client
+import Environment
+import Synchronization
 
 /// Settings of a member of a share group.
 public struct ShareOptions: Sendable {

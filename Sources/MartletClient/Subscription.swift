@@ -1,9 +1,9 @@
 // Connects a consumer by assignment on the event loop with the task that reads. The consumer closes when the last reference to
 // the subscription is released.
 
-internal import Basics
-internal import Client
-internal import Synchronization
+import Basics
+import Client
+import Synchronization
 
 /// A partition with the offset where reading begins, and the offset where it stops, if it does.
 struct Assignment: Sendable {

@@ -1,9 +1,9 @@
 // Transactions from Swift programs: records of several topics, and offsets of a group, are committed together or not at all.
 
-internal import Basics
-internal import Client
-internal import Synchronization
-internal import Environment
+import Basics
+import Client
+import Synchronization
+import Environment
 
 extension Cluster {
     /// Makes a producer whose records belong to transactions. It takes over `transactionalId`: the brokers reject an older

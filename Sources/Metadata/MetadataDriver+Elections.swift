@@ -1,10 +1,10 @@
 // Periodic elections by the active controller: it makes preferred replicas leaders again, and elects out-of-sync leaders for
 // partitions without a leader whose topic allows unclean elections.
 
-internal import ClusterImage
-internal import Configuration
-internal import Controller
-internal import Environment
+import ClusterImage
+import Configuration
+import Controller
+import Environment
 
 extension MetadataDriver {
     /// Begins the periodic elections. Inside the controller's loop, once the node serves.

@@ -1,13 +1,13 @@
 // The active controller: the first records of its epoch, the end of its leadership, and no-op records.
 
-internal import Basics
-internal import ClusterImage
-internal import Configuration
-internal import Controller
-internal import Environment
-internal import Log
-internal import Raft
-internal import WireProtocol
+import Basics
+import ClusterImage
+import Configuration
+import Controller
+import Environment
+import Log
+import Raft
+import WireProtocol
 
 extension MetadataDriver {
     // MARK: Election

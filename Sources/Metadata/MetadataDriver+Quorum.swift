@@ -3,13 +3,13 @@
 // The pool runs one job at a time, and a sync only if no other job waits, so that a truncation never overlaps a sync. `Quorum`
 // itself holds back every message that relies on unfinished disk work.
 
-internal import Basics
-internal import Bytes
-internal import Controller
-internal import Environment
-internal import Log
+import Basics
+import Bytes
+import Controller
+import Environment
+import Log
 package import Raft
-internal import Records
+import Records
 package import WireProtocol
 
 /// Disk work of the quorum. `run` returns the metadata if it had to load them again.

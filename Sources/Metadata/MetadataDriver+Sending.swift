@@ -1,11 +1,11 @@
 // Sends the quorum's requests to other nodes, and keeps the addresses that their responses name.
 
 package import Basics
-internal import Channel
-internal import Configuration
+import Channel
+import Configuration
 package import Environment
 package import Raft
-internal import WireProtocol
+import WireProtocol
 
 extension MetadataDriver {
     /// Returns the address of the controller `id`, from the voters in the log or else from a response.

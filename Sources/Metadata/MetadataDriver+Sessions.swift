@@ -1,10 +1,10 @@
 // The sessions of brokers at the active controller. `BrokerSessions` has the decisions.
 
 package import Basics
-internal import ClusterImage
-internal import Configuration
-internal import Controller
-internal import Environment
+import ClusterImage
+import Configuration
+import Controller
+import Environment
 
 extension MetadataDriver {
     /// Fences the brokers whose session has expired, tries to connect to those that may have ended, and sets the timer for the next one.

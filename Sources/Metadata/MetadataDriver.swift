@@ -10,16 +10,16 @@
 
 package import Authorization
 package import Basics
-internal import Bytes
+import Bytes
 package import ClusterImage
 package import Configuration
-internal import Controller
+import Controller
 package import Environment
 package import Log
-internal import Quotas
+import Quotas
 package import Raft
-internal import Records
-internal import WireProtocol
+import Records
+import WireProtocol
 
 /// Why a decision was not committed.
 package enum MetadataFailure: Error, Sendable {

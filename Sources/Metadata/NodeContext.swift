@@ -8,7 +8,7 @@ package import Configuration
 package import Environment
 package import Log
 package import WireProtocol
-internal import Synchronization
+import Synchronization
 
 /// Any thread may call.
 package final class NodeContext: Sendable {

@@ -2,9 +2,9 @@
 
 package import Basics
 package import Channel
-internal import ClusterImage
-internal import Environment
-internal import Log
+import ClusterImage
+import Environment
+import Log
 package import Raft
 
 package struct QuorumStatus: Sendable {

@@ -3,15 +3,15 @@
 // Registrations tell it of all nodes with a present release. Only a node whose registration has no `martlet.version` is asked, by one
 // connection for each of its processes: Apache Kafka announces an API that older releases of Martlet lack. Owner: the controller's loop.
 
-internal import Basics
-internal import Channel
+import Basics
+import Channel
 package import ClusterImage
-internal import Configuration
-internal import Controller
-internal import Environment
-internal import Log
-internal import Raft
-internal import WireProtocol
+import Configuration
+import Controller
+import Environment
+import Log
+import Raft
+import WireProtocol
 
 package final class ReleaseSurvey {
     private static let retryDelay: Duration = .seconds(2)

@@ -1,13 +1,13 @@
 // The lag of the groups whose coordinators are on this node: in records, and as the age of the first record that a group has not
 // committed. The ends of partitions without a replica on this node come from their leaders (`RemoteLogEnds`).
 
-internal import Basics
-internal import ClusterImage
-internal import Groups
-internal import Log
-internal import Replicas
-internal import Replication
-internal import Synchronization
+import Basics
+import ClusterImage
+import Groups
+import Log
+import Replicas
+import Replication
+import Synchronization
 
 /// The lag of a group in a partition.
 struct GroupLag: Sendable {

@@ -1,9 +1,9 @@
 // Metrics of the metadata quorum under the names of Kafka.
 
-internal import Basics
-internal import Channel
-internal import Metadata
-internal import Raft
+import Basics
+import Channel
+import Metadata
+import Raft
 
 extension KafkaMetricTable {
     static let quorum: [Metric] = [

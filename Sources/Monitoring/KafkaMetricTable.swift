@@ -5,14 +5,14 @@
 // A node reports the partitions that it leads, the active controller reports the topics, and a coordinator reports its groups. So
 // the sum over all nodes has each once.
 
-internal import Basics
-internal import ClusterImage
-internal import Environment
-internal import Log
-internal import Metadata
-internal import Raft
-internal import Replicas
-internal import Replication
+import Basics
+import ClusterImage
+import Environment
+import Log
+import Metadata
+import Raft
+import Replicas
+import Replication
 
 package enum KafkaMetricTable {
     /// Series of one metric that have a partition as their label.

@@ -1,6 +1,6 @@
 // A metric: its name, its meaning, and how its values follow from the state of a node. `MetricTable` has all of them.
 
-internal import Basics
+import Basics
 
 package struct Metric: Sendable {
     package enum Kind: String, Sendable {

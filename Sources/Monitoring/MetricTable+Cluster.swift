@@ -1,10 +1,10 @@
 // Metrics of replication, the metadata quorum, groups and the process.
 
-internal import Basics
-internal import ClusterImage
-internal import Environment
-internal import Metadata
-internal import Replicas
+import Basics
+import ClusterImage
+import Environment
+import Metadata
+import Replicas
 
 extension MetricTable {
     static let replication: [Metric] = [

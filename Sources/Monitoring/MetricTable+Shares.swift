@@ -1,6 +1,6 @@
 // Metrics of share groups, on the nodes that lead their partitions.
 
-internal import Basics
+import Basics
 
 extension MetricTable {
     static let shares: [Metric] = [

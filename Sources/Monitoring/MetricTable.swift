@@ -4,15 +4,15 @@
 // Names are Prometheus's: they end with the unit, and those of counters with `_total`. The number of values of each label has a limit
 // that no client can raise.
 
-internal import Access
-internal import Basics
-internal import Environment
-internal import Log
-internal import Metadata
-internal import Replicas
-internal import Replication
-internal import Synchronization
-internal import WireProtocol
+import Access
+import Basics
+import Environment
+import Log
+import Metadata
+import Replicas
+import Replication
+import Synchronization
+import WireProtocol
 
 package enum MetricTable {
     private static let all = [traffic, requests, logs, folders, replication, cluster, groups, shares, process].flatMap(\.self)

@@ -1,14 +1,14 @@
 // Lists of a sample that metrics of both tables need.
 
-internal import Access
-internal import Authorization
-internal import Basics
-internal import Groups
-internal import Log
-internal import Metadata
-internal import Replicas
-internal import Replication
-internal import WireProtocol
+import Access
+import Authorization
+import Basics
+import Groups
+import Log
+import Metadata
+import Replicas
+import Replication
+import WireProtocol
 
 /// The lag of a group in all partitions of a topic.
 struct TopicLag {

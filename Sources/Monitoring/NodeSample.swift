@@ -1,15 +1,15 @@
 // The state of a node at one moment, as metrics read it. It is made on the pool, so that no event loop waits for it.
 
-internal import Basics
-internal import ClusterImage
-internal import Configuration
-internal import Environment
-internal import Groups
-internal import Log
+import Basics
+import ClusterImage
+import Configuration
+import Environment
+import Groups
+import Log
 package import Metadata
-internal import Raft
+import Raft
 package import Replicas
-internal import Replication
+import Replication
 
 package struct NodeSample: Sendable {
     let node: NodeContext

@@ -1,10 +1,10 @@
 // The replicas on a node, one by one and taken together.
 
-internal import Basics
-internal import ClusterImage
-internal import Log
-internal import Replicas
-internal import Replication
+import Basics
+import ClusterImage
+import Log
+import Replicas
+import Replication
 
 /// A replica at one moment.
 struct PartitionSample: Sendable {

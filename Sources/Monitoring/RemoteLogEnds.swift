@@ -1,11 +1,11 @@
 // Asks the leaders on other nodes for the first offsets and the high watermarks of their partitions, by ListOffsets.
 
-internal import Basics
-internal import ClusterImage
-internal import Environment
-internal import Metadata
-internal import Replicas
-internal import WireProtocol
+import Basics
+import ClusterImage
+import Environment
+import Metadata
+import Replicas
+import WireProtocol
 
 enum RemoteLogEnds {
     struct Bounds: Sendable {

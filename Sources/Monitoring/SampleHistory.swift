@@ -1,9 +1,9 @@
 // What the metrics of a node keep from one sample to the next: for rates and recent times, which dashboards for Kafka ask for.
 
-internal import Basics
-internal import Environment
-internal import Metadata
-internal import Synchronization
+import Basics
+import Environment
+import Metadata
+import Synchronization
 
 /// Any thread may call.
 package final class SampleHistory: Sendable {

@@ -4,7 +4,7 @@
 // Rule: a match takes at most `size` steps for each byte of the name, whatever the expression is. Who matches many names counts the
 // steps, and lets others run in between. Compiling cannot be interrupted: an expression for which that would take long is rejected.
 
-internal import CRe2
+import CRe2
 
 /// Why an expression is rejected.
 package struct NamePatternProblem: Error, Hashable, Sendable {

@@ -2,7 +2,7 @@
 
 package import Basics
 package import ClusterImage
-internal import Synchronization
+import Synchronization
 
 package final class SharedQuotas: Sendable {
     package let produce: SharedQuota

@@ -1,7 +1,7 @@
 // One thread with a low priority, for long work that must not take time from clients. It starts with the first work.
 
-internal import Environment
-internal import Synchronization
+import Environment
+import Synchronization
 
 package final class BackgroundPool: Pool {
     private let pool = ThreadPool()

@@ -2,8 +2,8 @@
 
 package import Bytes
 package import Environment
-internal import CLinux
-internal import Glibc
+import CLinux
+import Glibc
 
 /// A running program. Any thread may call, but only one may wait.
 package struct ChildProcess: Sendable {

@@ -1,8 +1,8 @@
 // The system's clocks, and random numbers of the kernel.
 
 package import Basics
-internal import Environment
-internal import Glibc
+import Environment
+import Glibc
 
 /// CLOCK_MONOTONIC and CLOCK_REALTIME, which the vDSO reads without a system call.
 package struct SystemClock: Clock {

@@ -1,10 +1,10 @@
 // A connection attempt: it tries the addresses of a name one after the other, each for its share of the time, until one accepts.
 // Used only on the loop's thread.
 
-internal import Basics
-internal import CLinux
-internal import Environment
-internal import Synchronization
+import Basics
+import CLinux
+import Environment
+import Synchronization
 
 final class Connecting: EventSource {
     private let loop: RealLoop

@@ -4,9 +4,9 @@
 //
 // Used only on the loop's thread.
 
-internal import Basics
-internal import CLinux
-internal import Environment
+import Basics
+import CLinux
+import Environment
 
 final class DeferredPoller: EventSource {
     /// The longest delay of an event.

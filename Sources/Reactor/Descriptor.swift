@@ -1,7 +1,7 @@
 // File descriptors as objects, which are closed with the last reference at the latest.
 
-internal import CLinux
-internal import Synchronization
+import CLinux
+import Synchronization
 
 /// An open descriptor. Any thread may use it.
 ///

@@ -2,7 +2,7 @@
 
 package import Bytes
 package import Environment
-internal import CLinux
+import CLinux
 
 /// An open file. Calls block, so only command-line programs use it, outside of event loops.
 package struct InputFile: Sendable {

@@ -3,9 +3,9 @@
 // Invariant: messages run in the order of the posts. A post wakes the loop only if it waits or is about to, so that a post to a
 // busy loop needs no system call.
 
-internal import Basics
-internal import CLinux
-internal import Synchronization
+import Basics
+import CLinux
+import Synchronization
 
 final class Mailbox: Sendable {
     private struct State {

@@ -1,7 +1,7 @@
 // The socket where the service manager that has started the process, such as systemd, expects its messages (sd_notify(3)).
 
-internal import CLinux
-internal import Glibc
+import CLinux
+import Glibc
 
 /// The socket that NOTIFY_SOCKET names. Any thread may call.
 package struct NotifySocket: Sendable {

@@ -1,9 +1,9 @@
 // Addresses in the form of the kernel: 24 bytes without an allocation, converted to text when needed.
 
-internal import Bytes
-internal import CLinux
+import Bytes
+import CLinux
 package import Environment
-internal import Glibc
+import Glibc
 
 /// A numeric address and port.
 package struct PeerAddress: Sendable {

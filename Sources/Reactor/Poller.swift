@@ -3,9 +3,9 @@
 // Each source has a slot. The token in the kernel is generation << 32 | slot. If a source was removed, a later event in the same
 // batch has an old generation and is ignored. The poller holds a strong reference to each source until it is removed.
 
-internal import CLinux
-internal import Environment
-internal import Glibc
+import CLinux
+import Environment
+import Glibc
 
 /// The events of a descriptor.
 package struct Readiness: OptionSet, Sendable {

@@ -1,8 +1,8 @@
 // Files that only their user may read. Calls block, so only commands use them.
 
-internal import CLinux
+import CLinux
 package import Environment
-internal import Glibc
+import Glibc
 
 package enum PrivateFile {
     /// Writes the file at the absolute `path` as a whole, with the mode 0600. Missing folders are created, with the mode 0700.

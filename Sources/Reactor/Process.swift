@@ -1,8 +1,8 @@
 // Properties of the process: arguments, environment variables, standard streams, processors, and its exit.
 
-internal import CLinux
-internal import CRevision
-internal import Glibc
+import CLinux
+import CRevision
+import Glibc
 
 /// The process. Any thread may call.
 package enum Process {

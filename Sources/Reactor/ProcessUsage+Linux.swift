@@ -1,9 +1,9 @@
 // Reads the usage of the process from the system.
 
-internal import Basics
-internal import Bytes
-internal import Environment
-internal import Glibc
+import Basics
+import Bytes
+import Environment
+import Glibc
 
 extension ProcessUsage {
     /// The present usage of a process that started at `start`.

@@ -3,10 +3,10 @@
 // Order: `make`, then `start`. Any thread may call `stop`. `join` waits until the loops have closed all connections and the pool
 // has run all queued work. The broker shuts down before `stop`.
 
-internal import Basics
-internal import CLinux
+import Basics
+import CLinux
 package import Environment
-internal import Synchronization
+import Synchronization
 
 /// The environment of a process, and its threads.
 package final class RealEnvironment: Sendable {

@@ -9,9 +9,9 @@
 
 package import Basics
 package import Bytes
-internal import CLinux
+import CLinux
 package import Environment
-internal import Synchronization
+import Synchronization
 
 /// The event loop of the real environment.
 ///

@@ -1,10 +1,10 @@
 // The memory and the processors that this process may use: those of the machine, or what its control group allows in a container or
 // under a service manager.
 
-internal import Bytes
-internal import CLinux
-internal import Environment
-internal import Glibc
+import Bytes
+import CLinux
+import Environment
+import Glibc
 
 package enum MemoryLimit {
     /// Bytes of memory that this process may use.

@@ -1,7 +1,7 @@
 // Reused memory of one event loop: the block into which it receives, and the list of pieces for sendmsg.
 
-internal import Bytes
-internal import CLinux
+import Bytes
+import CLinux
 
 /// The receive block of a loop, for handlers without memory of their own.
 ///

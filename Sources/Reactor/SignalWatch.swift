@@ -1,8 +1,8 @@
 // Signals of the process as events of a loop: the signal handler writes the number to a pipe, which the loop reads.
 
-internal import CLinux
-internal import Environment
-internal import Glibc
+import CLinux
+import Environment
+import Glibc
 
 /// The signals that a server handles.
 package enum ProcessSignal: Hashable, Sendable, CaseIterable {

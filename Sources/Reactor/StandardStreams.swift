@@ -2,7 +2,7 @@
 
 package import Bytes
 package import Environment
-internal import Glibc
+import Glibc
 
 /// Standard input, output and error.
 package enum StandardStream: Int32, Sendable {

@@ -1,7 +1,7 @@
 // Threads with small stacks, and locks with a condition. No other file starts threads.
 
-internal import CLinux
-internal import Glibc
+import CLinux
+import Glibc
 
 /// A running thread. `join` waits for its end.
 ///

@@ -3,9 +3,9 @@
 // Invariant: each piece of work runs once. Work that was queued before `stop` runs, later work is dropped. Any thread may call
 // `run`.
 
-internal import Environment
-internal import Glibc
-internal import Synchronization
+import Environment
+import Glibc
+import Synchronization
 
 /// The pool of the real environment.
 package final class ThreadPool: Pool {

@@ -6,8 +6,8 @@
 // `cancel` empties the slot at once, so that the captures of the action are released, and leaves the entry in the heap. If more
 // than half of the entries are cancelled, the heap is rebuilt.
 
-internal import Basics
-internal import Environment
+import Basics
+import Environment
 
 struct TimerHeap {
     private struct Entry {

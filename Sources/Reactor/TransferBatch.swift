@@ -1,8 +1,8 @@
 // Receives and sends on many sockets with one system call, by io_uring. For a few bytes a system call costs about as much as the
 // work in it. Used only on the loop's thread.
 
-internal import Bytes
-internal import CLinux
+import Bytes
+import CLinux
 
 /// The transfers of one system call, with their results until the next one.
 @safe

@@ -1,7 +1,7 @@
 // Batches of small records without headers, as in the metadata log and the logs of coordinators.
 
 package import Basics
-internal import Bytes
+import Bytes
 
 /// A key and a value; null is nil.
 @usableFromInline

@@ -1,6 +1,6 @@
 // Recompression of a batch, for topics whose `compression.type` is not that of the producer.
 
-internal import Basics
+import Basics
 package import Bytes
 
 extension RecordBatch {

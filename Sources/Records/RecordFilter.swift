@@ -1,6 +1,6 @@
 // What a search of records looks for.
 
-internal import Bytes
+import Bytes
 
 /// Texts that a record must have. Upper and lower case differ; an empty text is in every record.
 package struct RecordFilter: Sendable {

@@ -1,6 +1,6 @@
 // Validation of records that are longer than a block, without their bytes: a batch of a few kilobytes can have a record of 100 MB.
 
-internal import Bytes
+import Bytes
 
 extension RecordReader {
     /// Reads the next record as `nextSummary` does, whatever it is; nil after the last one. The memory does not grow with a long record of a

@@ -4,14 +4,14 @@
 // Owner: loop 0. A change without a response is repeated unchanged until a response or the metadata show its result.
 
 package import Basics
-internal import Channel
-internal import ClusterImage
-internal import Configuration
-internal import Environment
-internal import Metadata
+import Channel
+import ClusterImage
+import Configuration
+import Environment
+import Metadata
 package import Replication
-internal import Synchronization
-internal import WireProtocol
+import Synchronization
+import WireProtocol
 
 final class AlterPartitionSender {
     private struct Change {

@@ -6,12 +6,12 @@
 // the compaction is aborted, and the log keeps the segments that are already replaced.
 
 package import Basics
-internal import Configuration
-internal import Environment
-internal import Log
-internal import Metadata
-internal import Replication
-internal import Synchronization
+import Configuration
+import Environment
+import Log
+import Metadata
+import Replication
+import Synchronization
 
 /// Limits a rate of bytes, as a plain value.
 package struct ByteRateLimiter {

@@ -10,12 +10,12 @@
 // `LocalReplicas+Moves` does the work on directories and logs. Owner: the controller's loop. The pool copies the pieces, as
 // many at the same time as there are log directories.
 
-internal import Basics
-internal import Configuration
-internal import Environment
-internal import Log
-internal import Metadata
-internal import Replication
+import Basics
+import Configuration
+import Environment
+import Log
+import Metadata
+import Replication
 
 final class FolderMoves {
     private enum Phase {

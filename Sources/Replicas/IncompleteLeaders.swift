@@ -2,13 +2,13 @@
 // ListOffsets with replica id -2 to the other replicas, also to followers, to learn their log end offsets. A replica that has
 // the records joins the in-sync set and then becomes leader. If none has them, this node leads without them.
 
-internal import Basics
-internal import ClusterImage
-internal import Environment
-internal import Log
-internal import Metadata
-internal import Replication
-internal import WireProtocol
+import Basics
+import ClusterImage
+import Environment
+import Log
+import Metadata
+import Replication
+import WireProtocol
 
 final class IncompleteLeaders {
     /// Time to wait for brokers that are down and may have the records.

@@ -1,10 +1,10 @@
 // Writes the checkpoints of the log directories: recovery points, high watermarks, log start offsets and compacted offsets.
 
-internal import Basics
-internal import Environment
+import Basics
+import Environment
 package import Log
-internal import Replication
-internal import Synchronization
+import Replication
+import Synchronization
 
 extension LocalReplicas {
     /// Writes the checkpoints of all log directories that are online.

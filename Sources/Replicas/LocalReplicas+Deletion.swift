@@ -1,11 +1,11 @@
 // Deletes the logs of deleted topics, and of replicas that have moved to other brokers.
 
-internal import Basics
-internal import ClusterImage
-internal import Environment
-internal import Log
-internal import Replication
-internal import Synchronization
+import Basics
+import ClusterImage
+import Environment
+import Log
+import Replication
+import Synchronization
 
 extension LocalReplicas {
     /// Deletes replicas that have moved to other brokers.

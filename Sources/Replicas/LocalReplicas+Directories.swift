@@ -2,11 +2,11 @@
 // directories that the controller does not know, and selects directories for new replicas.
 
 package import Basics
-internal import ClusterImage
-internal import Environment
+import ClusterImage
+import Environment
 package import Log
-internal import Replication
-internal import Synchronization
+import Replication
+import Synchronization
 
 extension LocalReplicas {
     /// Sets the directories that get no new replicas while others are online.

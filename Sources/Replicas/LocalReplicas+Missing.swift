@@ -6,11 +6,11 @@
 // elections. Then the missing offsets stay empty, and metrics name them.
 
 package import Basics
-internal import ClusterImage
-internal import Environment
+import ClusterImage
+import Environment
 package import Log
-internal import Replication
-internal import Synchronization
+import Replication
+import Synchronization
 
 extension LocalReplicas {
     /// A replica that lacks records.

@@ -12,12 +12,12 @@
 // directory.
 
 package import Basics
-internal import ClusterImage
-internal import Environment
+import ClusterImage
+import Environment
 package import Log
-internal import Records
+import Records
 package import Replication
-internal import Synchronization
+import Synchronization
 package import WireProtocol
 
 /// A future replica: the growing copy of a replica in another log directory.

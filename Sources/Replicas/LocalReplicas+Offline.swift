@@ -1,10 +1,10 @@
 // Handles log directories that fail or run out of space while others serve.
 
 package import Basics
-internal import Environment
-internal import Log
-internal import Metadata
-internal import Synchronization
+import Environment
+import Log
+import Metadata
+import Synchronization
 
 extension LocalReplicas {
     /// Runs `body` for each log directory that is online, then throws the first failure.

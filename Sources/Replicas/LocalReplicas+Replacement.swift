@@ -2,10 +2,10 @@
 // leader. Without such a leader the log stays closed until somebody repairs it (`martlet log repair`).
 
 package import Basics
-internal import ClusterImage
-internal import Environment
-internal import Log
-internal import Synchronization
+import ClusterImage
+import Environment
+import Log
+import Synchronization
 
 extension LocalReplicas {
     /// Renames the damaged log of `id` so that a new one can replace it; returns false if it must stay. Does so once per

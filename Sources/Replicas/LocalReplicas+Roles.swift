@@ -1,13 +1,13 @@
 // Makes replicas leaders and followers as the metadata say. None may lead or follow before the controller knows this process,
 // or after another process has registered as this node.
 
-internal import Basics
-internal import ClusterImage
-internal import Configuration
-internal import Environment
-internal import Log
-internal import Replication
-internal import Synchronization
+import Basics
+import ClusterImage
+import Configuration
+import Environment
+import Log
+import Replication
+import Synchronization
 
 extension LocalReplicas {
     /// Compares the registration in `image` with this process (KIP-631). Returns whether this image is the first that has it.

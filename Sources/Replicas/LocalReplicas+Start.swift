@@ -1,13 +1,13 @@
 // Opens all logs when the node starts and closes them when it stops: many at the same time, with one sync for the whole disk.
 
-internal import Basics
+import Basics
 package import ClusterImage
-internal import Configuration
-internal import Environment
+import Configuration
+import Environment
 package import Log
-internal import Metadata
-internal import Replication
-internal import Synchronization
+import Metadata
+import Replication
+import Synchronization
 
 extension LocalReplicas {
     /// Opens all logs in the log directories that the metadata name. Others are logged and not touched.

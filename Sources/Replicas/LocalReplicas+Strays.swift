@@ -4,13 +4,13 @@
 // Only metadata with the registration of this process tell what is a stray. Older metadata may lack partitions that were
 // created later.
 
-internal import Basics
-internal import ClusterImage
-internal import Environment
-internal import Log
-internal import Metadata
-internal import Replication
-internal import Synchronization
+import Basics
+import ClusterImage
+import Environment
+import Log
+import Metadata
+import Replication
+import Synchronization
 
 extension LocalReplicas {
     /// Renames the directories of partitions that `image` does not have on this node.

@@ -4,11 +4,11 @@
 // One caller at a time: the starting thread, then the pool job that applies the metadata. Checkpoints only read the state.
 
 package import Basics
-internal import ClusterImage
+import ClusterImage
 package import Configuration
 package import Environment
 package import Log
-internal import Metadata
+import Metadata
 package import Replication
 package import Synchronization
 

@@ -3,12 +3,12 @@
 // seconds. The pool does all blocking work, one check at a time.
 
 package import Basics
-internal import Configuration
-internal import Environment
-internal import Log
-internal import Metadata
-internal import Replication
-internal import Synchronization
+import Configuration
+import Environment
+import Log
+import Metadata
+import Replication
+import Synchronization
 
 /// A renamed file or directory, and the time of its deletion.
 private struct Removal {

@@ -1,14 +1,14 @@
 // Measures the free space of the log directories every second, and tells the controller which directory each replica is in.
 
-internal import Basics
-internal import ClusterImage
-internal import Configuration
-internal import Environment
-internal import Log
-internal import Metadata
-internal import Replication
-internal import Synchronization
-internal import WireProtocol
+import Basics
+import ClusterImage
+import Configuration
+import Environment
+import Log
+import Metadata
+import Replication
+import Synchronization
+import WireProtocol
 
 extension ReplicaService {
     /// Measures the free space every second, and opens replicas again that failed for lack of space.

@@ -6,12 +6,12 @@
 
 package import Basics
 package import ClusterImage
-internal import Configuration
-internal import Environment
-internal import Log
+import Configuration
+import Environment
+import Log
 package import Metadata
-internal import Replication
-internal import Synchronization
+import Replication
+import Synchronization
 
 /// Any thread may call, unless said otherwise.
 package final class ReplicaService: Sendable {

@@ -1,10 +1,10 @@
 // Converts a topic's configuration to the settings of its logs, and reports the state of the replicas.
 
 package import Basics
-internal import Configuration
+import Configuration
 package import Log
 package import Replication
-internal import Synchronization
+import Synchronization
 
 /// Offsets of a replica, for tools and tests.
 package struct ReplicaStatus: Sendable {

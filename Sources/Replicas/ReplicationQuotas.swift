@@ -6,9 +6,9 @@
 // quota passes, and the next one waits. Any thread may call.
 
 package import Basics
-internal import Configuration
-internal import Replication
-internal import Synchronization
+import Configuration
+import Replication
+import Synchronization
 
 /// One quota with the present rate.
 package final class ReplicationQuota: Sendable {

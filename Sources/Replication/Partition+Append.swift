@@ -5,7 +5,7 @@ package import Basics
 package import Environment
 package import Log
 package import Records
-internal import Synchronization
+import Synchronization
 
 /// A batch for one partition.
 package struct AppendRequest: Sendable {

@@ -1,8 +1,8 @@
 // The leader's side of replication: progress of followers, parked fetches, and changes of the in-sync replicas.
 
 package import Basics
-internal import Log
-internal import Synchronization
+import Log
+import Synchronization
 
 /// Why the leader ignores a follower's fetch.
 package enum ReplicaFetchError: Error, Hashable, Sendable {

@@ -6,7 +6,7 @@ package import Basics
 package import Environment
 package import Log
 package import Records
-internal import Synchronization
+import Synchronization
 
 /// The content of a leader's fetch response.
 package struct ReplicatedBatches: Sendable {

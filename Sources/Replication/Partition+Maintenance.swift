@@ -1,9 +1,9 @@
 // Maintenance that writes to the end of a log needs the append lane.
 
-internal import Basics
+import Basics
 package import Environment
 package import Log
-internal import Synchronization
+import Synchronization
 
 extension Partition {
     /// Rolls the active segment, as `changeIfIdle` does.

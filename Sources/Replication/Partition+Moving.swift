@@ -1,10 +1,10 @@
 // The last step of a folder move (KIP-113): the copy that has caught up replaces the log. It needs the append lane, so that nothing is appended
 // meanwhile.
 
-internal import Basics
+import Basics
 package import Environment
 package import Log
-internal import Synchronization
+import Synchronization
 
 extension Partition {
     /// Runs `body` on `pool` with the lane taken, and `completion` inside `loop`. `body` moves the log, and returns the health of the new log

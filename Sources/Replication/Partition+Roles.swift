@@ -5,8 +5,8 @@
 
 package import Basics
 package import Environment
-internal import Log
-internal import Synchronization
+import Log
+import Synchronization
 
 extension Partition {
     /// Makes this replica the leader in `epoch`, or applies a new state of the partition in the same epoch. If the role must wait for the lane,

@@ -3,9 +3,9 @@
 // Invariant: every function that parks requests until a sync calls `onSyncDue` afterwards, so that none waits forever.
 
 package import Basics
-internal import Environment
+import Environment
 package import Log
-internal import Synchronization
+import Synchronization
 
 extension Partition {
     /// A written request that waits only for a sync.

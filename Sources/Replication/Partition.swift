@@ -6,8 +6,8 @@
 
 package import Basics
 package import Log
-internal import Records
-internal import Synchronization
+import Records
+import Synchronization
 
 /// A replica of a partition.
 package final class Partition: Sendable {

@@ -1,7 +1,7 @@
 // What clients write to and read from the topics of a node. Names come from clients, so the number of topics with counts of their own
 // has a limit.
 
-internal import Synchronization
+import Synchronization
 
 /// Counts of one topic since the start of the node. Any thread may call.
 package final class TopicTraffic: Sendable {

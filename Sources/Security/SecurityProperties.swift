@@ -1,7 +1,7 @@
 // The properties of a client that concern TLS and logins, in the spellings of Kafka's Java clients and of librdkafka.
 
-internal import Basics
-internal import Bytes
+import Basics
+import Bytes
 package import Environment
 
 package enum SecurityProperties {

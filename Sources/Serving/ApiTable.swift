@@ -1,10 +1,10 @@
 // The APIs that a node serves, and the dispatch of requests to their handlers. ApiVersions, the names of metrics and
 // Docs/protocol-support.md follow from the same table.
 
-internal import Authorization
-internal import Bytes
-internal import Metadata
-internal import Monitoring
+import Authorization
+import Bytes
+import Metadata
+import Monitoring
 package import WireProtocol
 
 package struct ApiTable: Sendable {

@@ -1,8 +1,8 @@
 // What becomes of a request for which the client lacks a right: the handler gets the rest, and its response is completed.
 
-internal import Authorization
-internal import Metadata
-internal import WireProtocol
+import Authorization
+import Metadata
+import WireProtocol
 
 /// Completes the response to the allowed part of a request.
 final class ResponseCompletion<Response: ResponseMessage> {

@@ -3,13 +3,13 @@
 //
 // Requests that only nodes send count for no quota: a muted connection between brokers would delay other clients.
 
-internal import Basics
-internal import ClusterImage
-internal import Environment
-internal import Metadata
-internal import Monitoring
-internal import Quotas
-internal import WireProtocol
+import Basics
+import ClusterImage
+import Environment
+import Metadata
+import Monitoring
+import Quotas
+import WireProtocol
 
 extension Call {
     private var client: QuotaClient { QuotaClient(user: context.origin.principal.name, clientId: context.clientId ?? "") }

@@ -2,12 +2,12 @@
 
 package import Authorization
 package import Basics
-internal import Bytes
+import Bytes
 package import Environment
-internal import Groups
-internal import Metadata
-internal import Monitoring
-internal import Security
+import Groups
+import Metadata
+import Monitoring
+import Security
 package import WireProtocol
 
 /// The header of a request, and where the request came from.

@@ -1,10 +1,10 @@
 // The connection limits that single clients have by `max.connections.per.ip.overrides`. Host names are resolved on the pool, when the setting
 // is new and then once a minute, so that no connection waits for a name server.
 
-internal import Basics
-internal import Configuration
+import Basics
+import Configuration
 package import Environment
-internal import Synchronization
+import Synchronization
 
 /// Any thread may call.
 package final class ClientLimits: Sendable {

@@ -6,16 +6,16 @@
 //
 // Owner: the loop of its transport.
 
-internal import Replicas
-internal import Metadata
-internal import Authorization
-internal import Basics
-internal import Bytes
-internal import Environment
-internal import Groups
-internal import Monitoring
-internal import Security
-internal import WireProtocol
+import Replicas
+import Metadata
+import Authorization
+import Basics
+import Bytes
+import Environment
+import Groups
+import Monitoring
+import Security
+import WireProtocol
 
 final class Connection: TransportHandler {
     /// Unsent bytes of responses at which the connection stops to read: more than a response of 1 MiB, the size that consumers

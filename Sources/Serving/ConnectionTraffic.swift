@@ -1,7 +1,7 @@
 // When a connection carried bytes last, and how many a second: counted in steps of some seconds, so that each read costs little.
 
-internal import Basics
-internal import Environment
+import Basics
+import Environment
 
 struct ConnectionTraffic {
     /// In nanoseconds: a `Duration` has 128 bits, and each request passes here twice.

@@ -1,10 +1,10 @@
 // Collects the metrics of a node: each loop gives a copy of what it counts, then the pool reads the rest. `MetricTable` names them.
 
-internal import Basics
-internal import Environment
-internal import Metadata
+import Basics
+import Environment
+import Metadata
 package import Monitoring
-internal import Replicas
+import Replicas
 
 extension Server {
     /// Calls `completion` on the pool with the state of the node.

@@ -4,9 +4,9 @@
 // of some kinds together where the responses cannot show the difference. Every other request begins when all earlier ones have
 // their responses.
 
-internal import Basics
-internal import Bytes
-internal import WireProtocol
+import Basics
+import Bytes
+import WireProtocol
 
 /// The requests of one connection without a response.
 struct RequestQueue {

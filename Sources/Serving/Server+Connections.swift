@@ -1,15 +1,15 @@
 // Admits new connections within the limits of the configuration and the quotas of addresses. `ConnectionGate` decides.
 
-internal import Basics
-internal import ClusterImage
-internal import Configuration
-internal import Environment
-internal import Metadata
+import Basics
+import ClusterImage
+import Configuration
+import Environment
+import Metadata
 package import Monitoring
-internal import Quotas
-internal import Replicas
-internal import Synchronization
-internal import WireProtocol
+import Quotas
+import Replicas
+import Synchronization
+import WireProtocol
 
 extension Server {
     /// Decides about a connection of `host` to `listener`. One that is admitted must be released at its end.

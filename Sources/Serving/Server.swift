@@ -1,14 +1,14 @@
 // The network side of a node: its listeners, the limits for connections, and one `Shard` per event loop.
 
 package import Basics
-internal import Bytes
+import Bytes
 package import ClusterImage
 package import Configuration
 package import Environment
 package import Metadata
-internal import Monitoring
-internal import Quotas
-internal import Records
+import Monitoring
+import Quotas
+import Records
 package import Replicas
 package import Security
 package import Synchronization

@@ -2,20 +2,20 @@
 //
 // Owner: the loop. Nothing here is touched by another thread; messages come by mailbox.
 
-internal import Access
-internal import Basics
-internal import Bytes
-internal import ClusterImage
-internal import Configuration
+import Access
+import Basics
+import Bytes
+import ClusterImage
+import Configuration
 package import Environment
-internal import Groups
+import Groups
 package import Metadata
-internal import Monitoring
-internal import Quotas
+import Monitoring
+import Quotas
 package import Replicas
-internal import Security
-internal import Transactions
-internal import WireProtocol
+import Security
+import Transactions
+import WireProtocol
 
 /// Limits from the node's configuration.
 package struct Limits: Sendable {

@@ -1,7 +1,7 @@
 // What is written of a window, and what becomes of the records when it is stored or not. One write is in flight at a time; changes that come
 // meanwhile share the next one.
 
-internal import Basics
+import Basics
 package import Coordination
 
 /// A change of the stored state.

@@ -1,7 +1,7 @@
 // Consecutive records of a window that are alike. The runs of a window follow each other without holes, so that thousands of records that were
 // delivered together cost as much as one.
 
-internal import Basics
+import Basics
 
 /// What a member says of a record that it has. The numbers are those of the protocol.
 package enum AcknowledgeType: Int8, Sendable {

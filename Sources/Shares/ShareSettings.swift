@@ -1,6 +1,6 @@
 // How a share group wants its records delivered, and how long a record waits after a failure.
 
-internal import Basics
+import Basics
 
 /// When a record that was released, or whose lock has ended, may be delivered again.
 package enum ShareRetryPolicy: Hashable, Sendable {

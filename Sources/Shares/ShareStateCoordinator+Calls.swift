@@ -3,9 +3,9 @@
 // Two epochs keep late calls out. That of the leader rises when a new leader reads the state. That of the state rises when a
 // group's start is set from outside.
 
-internal import Basics
+import Basics
 package import Coordination
-internal import WireProtocol
+import WireProtocol
 
 extension ShareStateCoordinator {
     /// Begins the state anew. `startOffset` is nil if the group's settings decide on it. A call that arrives twice changes

@@ -1,8 +1,8 @@
 // The records of `__share_group_state`, in Kafka's format: the whole state of a share partition, or what changed since.
 
-internal import Basics
+import Basics
 package import Bytes
-internal import Coordination
+import Coordination
 package import Records
 package import WireProtocol
 

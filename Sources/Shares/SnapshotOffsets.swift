@@ -1,7 +1,7 @@
 // Which records of the log the states still need: those from the oldest snapshot on. Everything here errs on the side of an older
 // offset.
 
-internal import Basics
+import Basics
 
 struct SnapshotOffsets {
     private struct Written {

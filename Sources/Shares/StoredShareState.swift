@@ -1,7 +1,7 @@
 // The state of a share partition at its coordinator: the part that leaders see, and what the coordinator needs for its records.
 
-internal import Basics
-internal import WireProtocol
+import Basics
+import WireProtocol
 
 package struct StoredShareState: Hashable, Sendable {
     package internal(set) var state: ShareState

@@ -1,8 +1,8 @@
 // The APIs of share groups, and the deletion of groups.
 
-internal import Monitoring
+import Monitoring
 package import Serving
-internal import WireProtocol
+import WireProtocol
 
 extension ApiTable {
     package static let sharing: [Api] = [

@@ -1,12 +1,12 @@
 // The records of dead letters (KIP-1191). Their headers say which record was given up, and why. The settings of the group decide
 // whether they have its content, too.
 
-internal import Basics
-internal import Bytes
-internal import Log
-internal import Records
-internal import Shares
-internal import WireProtocol
+import Basics
+import Bytes
+import Log
+import Records
+import Shares
+import WireProtocol
 
 /// Encodes dead letters. Any thread may call.
 struct DeadLetterBatch: Sendable {

@@ -3,17 +3,17 @@
 //
 // Owner: the loop of the group.
 
-internal import Basics
-internal import ClusterImage
-internal import Configuration
-internal import Environment
-internal import Metadata
-internal import Monitoring
-internal import Replicas
-internal import Replication
-internal import Serving
-internal import Shares
-internal import WireProtocol
+import Basics
+import ClusterImage
+import Configuration
+import Environment
+import Metadata
+import Monitoring
+import Replicas
+import Replication
+import Serving
+import Shares
+import WireProtocol
 
 final class DeadLetters {
     private static let retryDelayMin = Duration.seconds(1)

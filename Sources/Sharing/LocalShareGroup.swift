@@ -2,18 +2,18 @@
 //
 // Owner: the loop of the group.
 
-internal import Access
-internal import Basics
-internal import ClusterImage
-internal import Configuration
-internal import Environment
-internal import Metadata
-internal import Replicas
-internal import Replication
-internal import Serving
-internal import Shares
-internal import Synchronization
-internal import WireProtocol
+import Access
+import Basics
+import ClusterImage
+import Configuration
+import Environment
+import Metadata
+import Replicas
+import Replication
+import Serving
+import Shares
+import Synchronization
+import WireProtocol
 
 final class LocalShareGroup {
     let id: String

@@ -3,17 +3,17 @@
 //
 // Requests come from the loops of their connections by mailbox, and the end of a connection comes behind its last request.
 
-internal import Access
-internal import Basics
-internal import ClusterImage
-internal import Environment
-internal import Monitoring
-internal import Metadata
-internal import Replicas
-internal import Serving
-internal import Shares
-internal import Synchronization
-internal import WireProtocol
+import Access
+import Basics
+import ClusterImage
+import Environment
+import Monitoring
+import Metadata
+import Replicas
+import Serving
+import Shares
+import Synchronization
+import WireProtocol
 
 /// A member on one connection.
 struct ShareClient: Sendable {

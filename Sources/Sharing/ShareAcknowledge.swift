@@ -1,16 +1,16 @@
 // ShareAcknowledge: what a member says of its records. The response comes when that is stored. The last request of a session gives back all
 // other records of the member, too.
 
-internal import Authorization
-internal import Access
-internal import Basics
-internal import ClusterImage
-internal import Environment
-internal import Metadata
-internal import Replicas
-internal import Serving
-internal import Shares
-internal import WireProtocol
+import Authorization
+import Access
+import Basics
+import ClusterImage
+import Environment
+import Metadata
+import Replicas
+import Serving
+import Shares
+import WireProtocol
 
 enum ShareAcknowledgeHandler {
     static func handle(_ request: ShareAcknowledgeRequest, _ call: Call) {

@@ -1,10 +1,10 @@
 // The metrics of the share groups of one loop: counters, and the records of each group and topic by state.
 
-internal import Basics
-internal import Environment
-internal import Monitoring
-internal import Replication
-internal import Shares
+import Basics
+import Environment
+import Monitoring
+import Replication
+import Shares
 
 extension ShareCounters {
     mutating func count(_ acknowledgement: ShareAcknowledgement) {

@@ -1,11 +1,11 @@
 // What the configuration says of a share group: its own values, else those of the broker, within the limits of the broker.
 
-internal import Basics
-internal import ClusterImage
-internal import Configuration
-internal import Metadata
-internal import Replicas
-internal import Shares
+import Basics
+import ClusterImage
+import Configuration
+import Metadata
+import Replicas
+import Shares
 
 struct ShareDeliverySettings: Sendable {
     var window = ShareSettings()

@@ -14,12 +14,12 @@
 //
 // `member.<id>`: records that the member has
 
-internal import Authorization
-internal import Basics
-internal import Environment
-internal import Replication
+import Authorization
+import Basics
+import Environment
+import Replication
 package import Serving
-internal import Shares
+import Shares
 package import WireProtocol
 
 package enum ShareExplanations {

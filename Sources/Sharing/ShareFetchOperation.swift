@@ -3,16 +3,16 @@
 //
 // Owner: the loop of the group.
 
-internal import Basics
-internal import Bytes
-internal import Configuration
-internal import Environment
-internal import Metadata
-internal import Monitoring
-internal import Replicas
-internal import Replication
-internal import Serving
-internal import Shares
+import Basics
+import Bytes
+import Configuration
+import Environment
+import Metadata
+import Monitoring
+import Replicas
+import Replication
+import Serving
+import Shares
 package import WireProtocol
 
 enum ShareFetchHandler {

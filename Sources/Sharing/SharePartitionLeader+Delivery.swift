@@ -2,17 +2,17 @@
 //
 // The loop reads what is in memory. Else the pool brings it there, and the fetch begins again: nothing is acquired before it was read.
 
-internal import Basics
-internal import Bytes
-internal import Coordination
-internal import Environment
-internal import Log
-internal import Metadata
-internal import Records
-internal import Replication
-internal import Serving
-internal import Shares
-internal import WireProtocol
+import Basics
+import Bytes
+import Coordination
+import Environment
+import Log
+import Metadata
+import Records
+import Replication
+import Serving
+import Shares
+import WireProtocol
 
 /// The records of one partition for one fetch.
 struct ShareDelivery {

@@ -1,14 +1,14 @@
 // Delivery by the content of records: the pool reads keys and priorities before the records can be delivered.
 
-internal import Basics
-internal import Bytes
-internal import Environment
-internal import Log
-internal import Records
-internal import Replication
-internal import Serving
-internal import Shares
-internal import WireProtocol
+import Basics
+import Bytes
+import Environment
+import Log
+import Records
+import Replication
+import Serving
+import Shares
+import WireProtocol
 
 extension SharePartitionLeader {
     /// Gives `holder` the records that are next by key and priority.

@@ -3,19 +3,19 @@
 //
 // Owner: the loop of the group.
 
-internal import Basics
-internal import ClusterImage
-internal import Configuration
-internal import Coordination
-internal import Environment
-internal import Log
-internal import Metadata
-internal import Monitoring
-internal import Replicas
-internal import Replication
-internal import Serving
-internal import Shares
-internal import WireProtocol
+import Basics
+import ClusterImage
+import Configuration
+import Coordination
+import Environment
+import Log
+import Metadata
+import Monitoring
+import Replicas
+import Replication
+import Serving
+import Shares
+import WireProtocol
 
 final class SharePartitionLeader {
     enum State {

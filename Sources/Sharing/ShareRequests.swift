@@ -1,8 +1,8 @@
 // What ShareFetch and ShareAcknowledge have in common: topics with partitions, and acknowledgements of ranges of records.
 
-internal import Basics
-internal import Shares
-internal import WireProtocol
+import Basics
+import Shares
+import WireProtocol
 
 /// The acknowledgements of the records of one partition.
 struct PartitionAcknowledgements: Sendable {

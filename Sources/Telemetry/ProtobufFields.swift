@@ -1,7 +1,7 @@
 // The fields of one protobuf message, in the order in which they were written. Nested messages are bytes, which the caller reads
 // by another value of this type: so the depth is that of the caller's code, whatever was sent.
 
-internal import Bytes
+import Bytes
 
 struct ProtobufFields {
     enum Value {

@@ -1,7 +1,7 @@
 // The metrics of one push, unpacked and read within limits: a few bytes can unpack to very many.
 
-internal import Records
-internal import Basics
+import Records
+import Basics
 package import WireProtocol
 
 extension TelemetryTable.Push {

@@ -1,7 +1,7 @@
 // A client that asks which metrics it shall push.
 
 package import Basics
-internal import Configuration
+import Configuration
 package import Environment
 
 package struct TelemetryClient: Hashable, Sendable {

@@ -1,10 +1,10 @@
 // Which metrics clients shall push, and how often: the subscriptions in the metadata (KIP-714). A client has all that match it.
 
-internal import Basics
-internal import Bytes
-internal import ClusterImage
-internal import Configuration
-internal import Patterns
+import Basics
+import Bytes
+import ClusterImage
+import Configuration
+import Patterns
 
 package struct TelemetrySubscriptions: Sendable {
     private struct Subscription: Hashable, Sendable {

@@ -1,9 +1,9 @@
 // ListTransactions and DescribeTransactions. Operators use them when something is stuck, so the responses do not wait for
 // commits.
 
-internal import Basics
+import Basics
 package import Coordination
-internal import WireProtocol
+import WireProtocol
 
 extension TransactionCoordinator {
     /// The number of transactional ids in each state.

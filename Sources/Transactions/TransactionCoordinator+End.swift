@@ -3,7 +3,7 @@
 // In the newer protocol (KIP-890) the end of a transaction raises the epoch, and the response has the identity for the next one. So a
 // repeated request comes with the epoch before the present one, and an abort without partitions only raises the epoch.
 
-internal import Basics
+import Basics
 package import Coordination
 package import WireProtocol
 

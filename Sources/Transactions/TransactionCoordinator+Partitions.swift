@@ -3,9 +3,9 @@
 // does it, before it appends their first record (KIP-890).
 
 package import Basics
-internal import Bytes
+import Bytes
 package import Coordination
-internal import WireProtocol
+import WireProtocol
 
 extension TransactionCoordinator {
     /// Adds partitions, and begins the transaction with the first ones.

@@ -1,7 +1,7 @@
 // InitProducerId with a transactional id: the producer gets the next epoch, so that no older process with the same id can go on. An open
 // transaction of such a process is aborted first.
 
-internal import Basics
+import Basics
 package import Coordination
 package import WireProtocol
 

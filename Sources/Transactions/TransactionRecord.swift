@@ -2,7 +2,7 @@
 
 package import Basics
 package import Bytes
-internal import Coordination
+import Coordination
 package import Records
 package import WireProtocol
 

@@ -2,7 +2,7 @@
 
 import Commands
 import Broker
-internal import Administration
+import Administration
 
 enum ProtocolCommand {
     static let spec = CommandSpec(

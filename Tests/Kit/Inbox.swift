@@ -1,9 +1,9 @@
 // A place where a test waits for what other threads bring. No test sleeps; deadlines are guards against waiting for ever.
 
-internal import Basics
-internal import Environment
-internal import Reactor
-internal import Synchronization
+import Basics
+import Environment
+import Reactor
+import Synchronization
 
 /// Collects values of other threads; the test waits until they satisfy it.
 package final class Inbox<Value: Sendable>: Sendable {

@@ -4,7 +4,7 @@
 
 package import Bytes
 package import Environment
-internal import Synchronization
+import Synchronization
 
 package final class MemoryFiles: FileSystem {
     fileprivate let files = Mutex<[String: [UInt8]]>([:])

@@ -1,7 +1,7 @@
 // The recorded data of a real Apache Kafka, unpacked: frames, conversations and data folders.
 
 package import Foundation
-internal import RunningProgram
+import RunningProgram
 
 package enum Recorded {
     private static let root = URL(fileURLWithPath: #filePath).deletingLastPathComponent().deletingLastPathComponent()

@@ -1,7 +1,7 @@
 // The real program as a process, and a broker of it on a port of its own.
 
 package import Foundation
-internal import Glibc
+import Glibc
 
 /// What a run of the program gave.
 package struct Run {

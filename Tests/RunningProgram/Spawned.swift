@@ -2,7 +2,7 @@
 // are started at the same time may inherit, so that one test would wait for the broker of another.
 
 package import Foundation
-internal import Glibc
+import Glibc
 
 /// A running child; its streams are files.
 package final class Spawned {

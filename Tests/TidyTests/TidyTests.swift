@@ -112,7 +112,7 @@ import Testing
     private static let banned: [(text: String, rooms: Set<String>)] = [
         ("try" + "! ", []), ("fatal" + "Error(", []), ("@unchecked " + "Sendable", ["Basics", "Reactor"]),
         ("import " + "Foundation", []), ("import " + "Dispatch", []), ("Task" + ".sleep", []), ("TO" + "DO", []),
-        ("FIX" + "ME", []),
+        ("FIX" + "ME", []), ("internal " + "import", []),
     ]
 
     @Test func `banned words stand nowhere`() {

@@ -1,7 +1,7 @@
 // A regular expression of Java, run by PCRE2. Both agree on what people write in rules for names; what they read differently is refused.
 
-internal import CPcre2
-internal import Security
+import CPcre2
+import Security
 
 /// Any thread may use it.
 @safe

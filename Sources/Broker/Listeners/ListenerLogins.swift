@@ -1,14 +1,14 @@
 // Who may log in at a listener, and how this node logs in at the same listener of others, from the keys `sasl.…` of the configuration.
 
-internal import Basics
-internal import Bytes
-internal import ClusterImage
-internal import Configuration
-internal import Environment
-internal import Metadata
-internal import Replicas
-internal import Security
-internal import WireProtocol
+import Basics
+import Bytes
+import ClusterImage
+import Configuration
+import Environment
+import Metadata
+import Replicas
+import Security
+import WireProtocol
 
 extension SaslAccount {
     /// The account by which this node logs in at `listener` of others; nil if it never does.

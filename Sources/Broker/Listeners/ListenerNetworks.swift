@@ -1,13 +1,13 @@
 // The networks of the listeners with TLS or logins, made from the keys `ssl.…` and `sasl.…` of the configuration. Certificates may change
 // while the node runs: at SIGHUP, and by AlterConfigs (KIP-226). New connections have the new ones, open ones keep theirs.
 
-internal import Basics
-internal import ClusterImage
-internal import Configuration
-internal import Environment
-internal import Metadata
-internal import Security
-internal import Synchronization
+import Basics
+import ClusterImage
+import Configuration
+import Environment
+import Metadata
+import Security
+import Synchronization
 
 /// Any thread may call.
 final class ListenerNetworks: ListenerSecurity {

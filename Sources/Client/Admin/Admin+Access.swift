@@ -1,9 +1,9 @@
 // Access rules (ACLs).
 
 package import Access
-internal import Basics
-internal import Environment
-internal import WireProtocol
+import Basics
+import Environment
+import WireProtocol
 
 extension Admin {
     package func listRules(_ filter: AccessFilter, completion: @escaping (Result<[AccessRule], ClientError>) -> Void) {

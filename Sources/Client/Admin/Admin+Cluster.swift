@@ -1,9 +1,9 @@
 // The description of the cluster: its id, its controller, its brokers.
 
 package import Basics
-internal import Channel
-internal import Environment
-internal import WireProtocol
+import Channel
+import Environment
+import WireProtocol
 
 /// The id and the nodes of a cluster.
 package struct ClusterDescription: Hashable, Sendable {

@@ -1,9 +1,9 @@
 // Configurations of topics, brokers and groups.
 
 package import Basics
-internal import Channel
-internal import Environment
-internal import WireProtocol
+import Channel
+import Environment
+import WireProtocol
 
 /// The owner of a configuration. `type` is the number in the protocol.
 package enum ConfigResource: Hashable, Sendable {

@@ -1,7 +1,7 @@
 // The committed offsets of groups: fetching, committing and deleting them, by a member or by an operator.
 
 package import Basics
-internal import Environment
+import Environment
 package import WireProtocol
 
 /// A committed offset of a group.

@@ -1,9 +1,9 @@
 // Groups: listing them on all brokers, describing their members, deleting them.
 
 package import Basics
-internal import Bytes
-internal import Environment
-internal import WireProtocol
+import Bytes
+import Environment
+import WireProtocol
 
 /// A group in the list of a broker.
 package struct ListedGroup: Hashable, Sendable {

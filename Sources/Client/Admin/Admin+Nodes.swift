@@ -1,9 +1,9 @@
 // Registered brokers, leader elections and unregistering brokers.
 
 package import Basics
-internal import Channel
-internal import Environment
-internal import WireProtocol
+import Channel
+import Environment
+import WireProtocol
 
 /// A registered broker.
 package struct NodeInfo: Hashable, Sendable {

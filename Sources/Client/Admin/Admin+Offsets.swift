@@ -1,9 +1,9 @@
 // Requests to the leaders of partitions: finding offsets and deleting records.
 
 package import Basics
-internal import Channel
-internal import Environment
-internal import WireProtocol
+import Channel
+import Environment
+import WireProtocol
 
 /// A position in a partition.
 package enum OffsetSpec: Hashable, Sendable {

@@ -1,9 +1,9 @@
 // The metadata quorum as its leader describes it (KIP-595, KIP-836).
 
 package import Basics
-internal import Channel
-internal import Environment
-internal import WireProtocol
+import Channel
+import Environment
+import WireProtocol
 
 /// The leader of the quorum and the progress of its replicas.
 package struct QuorumDescription: Hashable, Sendable {

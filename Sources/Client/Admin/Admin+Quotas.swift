@@ -1,8 +1,8 @@
 // Quotas of clients (KIP-546).
 
-internal import Basics
-internal import Environment
-internal import WireProtocol
+import Basics
+import Environment
+import WireProtocol
 
 /// The quotas of one entity: a user, a client id, both, or an IP address.
 package struct QuotaInfo: Sendable {

@@ -1,9 +1,9 @@
 // Reassignments of partitions to other brokers (KIP-455) and log directories (KIP-113).
 
 package import Basics
-internal import Channel
-internal import Environment
-internal import WireProtocol
+import Channel
+import Environment
+import WireProtocol
 
 /// A reassignment that has not completed.
 package struct OngoingReassignment: Hashable, Sendable {

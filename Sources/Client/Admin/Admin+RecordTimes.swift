@@ -1,10 +1,10 @@
 // The timestamps of single records, for the age of a group's lag.
 
 package import Basics
-internal import Bytes
-internal import Environment
-internal import Records
-internal import WireProtocol
+import Bytes
+import Environment
+import Records
+import WireProtocol
 
 extension Admin {
     /// Returns the timestamp of the first record at or after each offset; nil if only markers of transactions follow. Partitions that

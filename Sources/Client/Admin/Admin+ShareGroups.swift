@@ -1,8 +1,8 @@
 // Share groups: their members, and where they begin to read in each partition.
 
 package import Basics
-internal import Environment
-internal import WireProtocol
+import Environment
+import WireProtocol
 
 /// How far a share group has come in a partition.
 package struct ShareOffset: Hashable, Sendable {

@@ -1,9 +1,9 @@
 // Delegation tokens (KIP-48).
 
 package import Basics
-internal import Bytes
-internal import Environment
-internal import WireProtocol
+import Bytes
+import Environment
+import WireProtocol
 
 /// A delegation token with its secret.
 package struct DelegationTokenInfo: Sendable {

@@ -1,9 +1,9 @@
 // Topics: creating, deleting, extending, listing and describing them.
 
 package import Basics
-internal import Channel
-internal import Environment
-internal import WireProtocol
+import Channel
+import Environment
+import WireProtocol
 
 /// A topic for `createTopics`.
 package struct NewTopic: Sendable {

@@ -1,8 +1,8 @@
 // Transactions as operators see them (KIP-664): those that coordinators know, and those that are open in partitions.
 
 package import Basics
-internal import Environment
-internal import WireProtocol
+import Environment
+import WireProtocol
 
 package struct ListedTransactionalId: Hashable, Sendable {
     package var transactionalId: String

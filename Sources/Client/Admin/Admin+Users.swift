@@ -1,9 +1,9 @@
 // Users with passwords (KIP-554).
 
-internal import Basics
-internal import Bytes
-internal import Environment
-internal import WireProtocol
+import Basics
+import Bytes
+import Environment
+import WireProtocol
 
 /// A user with one of its mechanisms: 1 for SCRAM-SHA-256, 2 for SCRAM-SHA-512.
 package struct UserInfo: Hashable, Sendable {

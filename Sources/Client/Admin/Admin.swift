@@ -5,9 +5,9 @@
 // fails when there is no response. Topics are in `Admin+Topics`, configurations in `Admin+Configs`, offsets in `Admin+Offsets`.
 
 package import Basics
-internal import Channel
-internal import Environment
-internal import WireProtocol
+import Channel
+import Environment
+import WireProtocol
 
 /// The administrative operations of a client, which end at the same deadline.
 package struct Admin {

@@ -1,8 +1,8 @@
 // Checks whether a group has a coordinator, and finds the reason if it has none: a member would wait forever.
 
-internal import Basics
-internal import Environment
-internal import WireProtocol
+import Basics
+import Environment
+import WireProtocol
 
 extension Admin {
     /// Waits until `group` has a coordinator. The error at the deadline contains the reason, if it is known.

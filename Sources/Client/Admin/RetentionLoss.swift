@@ -2,9 +2,9 @@
 // their age or by the size of the partitions.
 
 package import Basics
-internal import Channel
-internal import Environment
-internal import WireProtocol
+import Channel
+import Environment
+import WireProtocol
 
 /// The oldest records that a change of settings would delete.
 package struct RetentionLoss: Hashable, Sendable {

@@ -1,8 +1,8 @@
 // Topics that brokers create for a producer (`auto.create.topics.enable`).
 
-internal import Basics
-internal import Environment
-internal import WireProtocol
+import Basics
+import Environment
+import WireProtocol
 
 extension Admin {
     /// Lets the broker create `topic` if it allows that, and returns the topic when it exists. Fails with the error of an unknown

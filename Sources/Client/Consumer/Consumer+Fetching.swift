@@ -1,12 +1,12 @@
 // Fetch requests of a consumer and their responses. The consumer uses no fetch sessions: they save little for a client that reads
 // few partitions (KIP-227).
 
-internal import Basics
-internal import Bytes
-internal import Channel
-internal import Environment
-internal import Records
-internal import WireProtocol
+import Basics
+import Bytes
+import Channel
+import Environment
+import Records
+import WireProtocol
 
 extension Consumer {
     func scheduleFetches() {

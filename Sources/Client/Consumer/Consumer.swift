@@ -5,9 +5,9 @@
 // batches. Owner: the client's event loop. Fetching is in `Consumer+Fetching`.
 
 package import Basics
-internal import Bytes
-internal import Channel
-internal import Environment
+import Bytes
+import Channel
+import Environment
 
 /// A consumer without a group.
 package final class Consumer {

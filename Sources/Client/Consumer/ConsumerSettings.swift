@@ -1,6 +1,6 @@
 // The settings of a consumer by assignment.
 
-internal import Basics
+import Basics
 
 /// Sizes, timeouts and policies of a consumer.
 package struct ConsumerSettings: Sendable {

@@ -1,7 +1,7 @@
 // A dead-letter topic, and how far its letters were brought back.
 
 package import Basics
-internal import Environment
+import Environment
 
 package struct DeadLetterTopic: Sendable {
     package struct Partition: Sendable {

@@ -1,10 +1,10 @@
 // Reads the records that dead letters without content name. Such letters come in the order of their records, so that one response of a topic
 // has the records of many.
 
-internal import Basics
-internal import Environment
-internal import Records
-internal import WireProtocol
+import Basics
+import Environment
+import Records
+import WireProtocol
 
 package struct OriginalReader {
     /// Topics and partitions whose last response is kept.

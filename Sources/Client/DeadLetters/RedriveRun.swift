@@ -3,11 +3,11 @@
 // Rule: each transaction writes records, and commits the offsets of their dead letters as those of a group. So each dead letter
 // comes back exactly once, even if a run is interrupted, and the next run continues after the last commit.
 
-internal import Basics
-internal import Bytes
-internal import Environment
-internal import Records
-internal import WireProtocol
+import Basics
+import Bytes
+import Environment
+import Records
+import WireProtocol
 
 package struct RedriveRun {
     /// Why a dead letter cannot come back.

@@ -2,8 +2,8 @@
 // to them, the changes of the cluster, and rejected requests.
 
 package import Basics
-internal import Environment
-internal import WireProtocol
+import Environment
+import WireProtocol
 
 /// A connection of a client or of another node.
 package struct ConnectionInfo: Hashable, Sendable {

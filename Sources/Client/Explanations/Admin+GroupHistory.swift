@@ -2,7 +2,7 @@
 // (Docs/decisions/0006).
 
 package import Basics
-internal import WireProtocol
+import WireProtocol
 
 /// An event in the history of a group.
 package struct GroupHistoryEvent: Hashable, Sendable {

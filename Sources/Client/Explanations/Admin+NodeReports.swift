@@ -1,9 +1,9 @@
 // Reports of single brokers: their log directories and metrics.
 
 package import Basics
-internal import Channel
-internal import Environment
-internal import WireProtocol
+import Channel
+import Environment
+import WireProtocol
 
 /// A replica in a log directory of a broker.
 package struct ReplicaSize: Hashable, Sendable {

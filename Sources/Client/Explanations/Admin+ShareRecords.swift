@@ -2,7 +2,7 @@
 // (Docs/decisions/0006), each for the partitions that it leads.
 
 package import Basics
-internal import WireProtocol
+import WireProtocol
 
 /// The records of a share group in one partition that are not finished.
 package struct ShareRecords: Hashable, Sendable {

@@ -1,8 +1,8 @@
 // Which metrics clients shall push (KIP-714).
 
-internal import Basics
-internal import Environment
-internal import WireProtocol
+import Basics
+import Environment
+import WireProtocol
 
 package struct MetricSubscription: Hashable, Sendable {
     package var name: String

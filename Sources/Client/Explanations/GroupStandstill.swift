@@ -5,7 +5,7 @@
 // partition that stands still: the first record that is not committed. The record at fault is one of these, or soon after one.
 
 package import Basics
-internal import Environment
+import Environment
 
 /// A partition with records that a group has not committed.
 package struct UnreadPartition: Sendable {

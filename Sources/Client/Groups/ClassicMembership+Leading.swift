@@ -1,10 +1,10 @@
 // The leader of a classic group computes the assignment from the subscriptions of all members. It starts a rebalance when a topic
 // has got more partitions.
 
-internal import Basics
-internal import Bytes
-internal import Environment
-internal import WireProtocol
+import Basics
+import Bytes
+import Environment
+import WireProtocol
 
 extension ClassicMembership {
     typealias Assignments = [SyncGroupRequest.SyncGroupRequestAssignment]

@@ -3,10 +3,10 @@
 // With an eager assignor the member revokes all partitions before it rejoins. With a cooperative assignor it revokes only the
 // partitions that move, and then rejoins (KIP-429). The work of the group's leader is in `ClassicMembership+Leading`.
 
-internal import Basics
-internal import Bytes
-internal import Environment
-internal import WireProtocol
+import Basics
+import Bytes
+import Environment
+import WireProtocol
 
 final class ClassicMembership: Membership {
     static let protocolType = "consumer"

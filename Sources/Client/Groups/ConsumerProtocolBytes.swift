@@ -1,9 +1,9 @@
 // The subscriptions and assignments that members of classic groups exchange through the coordinator, which does not read them.
 // Each begins with its version. A member reads an unknown version as the newest version that it knows (KIP-429).
 
-internal import Basics
-internal import Bytes
-internal import WireProtocol
+import Basics
+import Bytes
+import WireProtocol
 
 extension Message {
     /// Encodes the message after its version.

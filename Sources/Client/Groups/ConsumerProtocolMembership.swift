@@ -4,9 +4,9 @@
 // The coordinator computes the assignment. The member first revokes the partitions that the target does not name and reports
 // that; the coordinator assigns a partition when its previous owner has revoked it.
 
-internal import Basics
-internal import Environment
-internal import WireProtocol
+import Basics
+import Environment
+import WireProtocol
 
 final class ConsumerProtocolMembership: Membership {
     private static let joinEpoch: Int32 = 0

@@ -1,8 +1,8 @@
 // The state of a member with the protocol `consumer` from its join until it leaves or the coordinator removes it.
 
-internal import Basics
-internal import Environment
-internal import WireProtocol
+import Basics
+import Environment
+import WireProtocol
 
 extension ConsumerProtocolMembership {
     /// What a heartbeat reports; each case includes the ones before it.

@@ -8,8 +8,8 @@
 // Therefore the client checks from time to time that the coordinator responds and still knows the connection.
 
 package import Basics
-internal import Channel
-internal import Environment
+import Channel
+import Environment
 package import WireProtocol
 
 /// Sends requests to the coordinator of a group, or of a transactional id.

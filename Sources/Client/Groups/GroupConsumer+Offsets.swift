@@ -1,8 +1,8 @@
 // Where a group's consumer begins to read, and what it commits.
 
 package import Basics
-internal import Environment
-internal import WireProtocol
+import Environment
+import WireProtocol
 
 extension GroupConsumer {
     private var requestTimeout: Duration { .seconds(30) }

@@ -1,6 +1,6 @@
 // The state of each partition of a group's consumer: its processed and committed offsets, and the batches that the readers have.
 
-internal import Basics
+import Basics
 
 extension GroupConsumer {
     /// An assigned partition.

@@ -8,8 +8,8 @@
 // Owner: the client's event loop. Offsets are in `GroupConsumer+Offsets`, the state of each partition in `GroupConsumer+Owned`.
 
 package import Basics
-internal import Environment
-internal import WireProtocol
+import Environment
+import WireProtocol
 
 /// A consumer in a group.
 package final class GroupConsumer {

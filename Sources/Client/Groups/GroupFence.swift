@@ -5,8 +5,8 @@
 // it joins again.
 
 package import Basics
-internal import Environment
-internal import WireProtocol
+import Environment
+import WireProtocol
 
 package struct GroupFence {
     package enum Outcome: Sendable {

@@ -1,7 +1,7 @@
 // The interfaces between a group's consumer and its membership, for both group protocols.
 
-internal import Basics
-internal import WireProtocol
+import Basics
+import WireProtocol
 
 /// The identity of a member in requests.
 package struct MemberIdentity: Hashable, Sendable {

@@ -4,7 +4,7 @@
 // when the partition is revoked or after a seek; the reader checks that before each record.
 
 package import Basics
-internal import Synchronization
+import Synchronization
 
 /// Identifies the time between the assignment of a partition and its revocation.
 final class Ownership: Sendable {}

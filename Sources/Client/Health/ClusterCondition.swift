@@ -3,8 +3,8 @@
 // A new entry is a line of `checks`. If a single metric of a broker tells it, it is a line of `MetricCheck.all`.
 
 package import Basics
-internal import Environment
-internal import WireProtocol
+import Environment
+import WireProtocol
 
 package struct ClusterCondition: Sendable {
     private static let checks: [@Sendable (ClusterCondition) -> [ClusterProblem]] = [

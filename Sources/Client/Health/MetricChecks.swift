@@ -1,7 +1,7 @@
 // What is wrong with a broker, by its own report: whether its log directories accept records, its logs are complete, and clients
 // can connect. A new check of a metric is a line of `all`.
 
-internal import Basics
+import Basics
 
 /// A metric that indicates a problem while its value is in a range; nearly always above zero.
 private struct MetricCheck: Sendable {

@@ -1,7 +1,7 @@
 // A group with its lag in each partition, in records and in time, and where it makes no progress.
 
 package import Basics
-internal import Environment
+import Environment
 
 package struct GroupLagReport: Sendable {
     package struct Partition: Sendable {

@@ -1,7 +1,7 @@
 // Where a group goes on reading in each of its partitions. `ReadingPosition` says which partitions these are.
 
 package import Basics
-internal import Environment
+import Environment
 
 package struct GroupPositions: Sendable {
     package var group: DescribedGroup

@@ -1,8 +1,8 @@
 // Splits a batch that is too large for the broker. The parts have the same records in the same order.
 
-internal import Basics
-internal import Bytes
-internal import Records
+import Basics
+import Bytes
+import Records
 
 extension ClosedBatch {
     /// Returns batches of at most `bytesMax` bytes before compression, or of one record each. They divide the sequence numbers of

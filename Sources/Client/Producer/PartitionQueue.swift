@@ -1,9 +1,9 @@
 // The records of one partition that a producer has not delivered: an open batch, which takes records, the closed batches in
 // order, and the number of batches in flight.
 
-internal import Basics
-internal import Bytes
-internal import Records
+import Basics
+import Bytes
+import Records
 
 /// A batch that is complete.
 final class ClosedBatch {

@@ -5,10 +5,10 @@
 // may be stored already, and under a new id the broker would store them again. So these batches keep their numbers until each has
 // a final response or has expired. Until then the producer sends no new batches.
 
-internal import Basics
-internal import Channel
-internal import Environment
-internal import WireProtocol
+import Basics
+import Channel
+import Environment
+import WireProtocol
 
 /// The identity of a producer towards the brokers.
 struct ProducerIdentity {

@@ -5,12 +5,12 @@
 // that does not know the producer accepts any first number (KIP-360), so the first batch is sent alone. Without a producer id, a
 // partition that has failed sends one batch at a time until one succeeds.
 
-internal import Basics
-internal import Bytes
-internal import Channel
-internal import Environment
-internal import Records
-internal import WireProtocol
+import Basics
+import Bytes
+import Channel
+import Environment
+import Records
+import WireProtocol
 
 extension Producer {
     /// Runs `drain` in the next step of the event loop.

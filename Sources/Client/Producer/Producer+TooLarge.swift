@@ -4,10 +4,10 @@
 // The limit applies to compressed bytes, and the error does not contain it. So the producer halves the batch size of the topic
 // until the broker accepts the batches, and keeps that size.
 
-internal import Basics
-internal import Bytes
-internal import Environment
-internal import WireProtocol
+import Basics
+import Bytes
+import Environment
+import WireProtocol
 
 extension Producer {
     /// The batch size of a partition before compression.

@@ -4,8 +4,8 @@
 // After a failure in a transaction the producer sends nothing again under another identity: the transaction can only be aborted.
 
 package import Basics
-internal import Environment
-internal import WireProtocol
+import Environment
+import WireProtocol
 
 /// The state of the current transaction. Owner: the client's event loop.
 final class ProducerTransaction {

@@ -5,11 +5,11 @@
 // from `send` to the report. Owner: the client's event loop. Requests are in `Producer+Sending`, the producer id in
 // `Producer+Identity`.
 
-internal import Basics
-internal import Bytes
-internal import Channel
-internal import Environment
-internal import Records
+import Basics
+import Bytes
+import Channel
+import Environment
+import Records
 
 /// A producer of one client.
 package final class Producer {

@@ -1,10 +1,10 @@
 // Single fetches at given offsets, for callers that need no consumer.
 
 package import Basics
-internal import Bytes
-internal import Environment
-internal import Records
-internal import WireProtocol
+import Bytes
+import Environment
+import Records
+import WireProtocol
 
 extension Admin {
     /// Fetches records from an offset of each partition on, about `bytesMax` bytes in total. Partitions for which there was no

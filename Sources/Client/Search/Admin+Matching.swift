@@ -1,11 +1,11 @@
 // Fetches for a search. Brokers of Martlet report which batches have a match (Docs/decisions/0006), and the client fetches only
 // these. From other brokers it fetches all batches.
 
-internal import Basics
-internal import Bytes
-internal import Environment
+import Basics
+import Bytes
+import Environment
 package import Records
-internal import WireProtocol
+import WireProtocol
 
 extension Admin {
     /// Fetches those batches of `blocks` that may have a match. `next` of the results shows how far each block was searched.

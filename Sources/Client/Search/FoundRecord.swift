@@ -1,7 +1,7 @@
 // What a search of records finds.
 
 package import Basics
-internal import Bytes
+import Bytes
 package import Records
 
 /// A record that a search has found, without the batch around it.

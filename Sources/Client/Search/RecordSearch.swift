@@ -6,7 +6,7 @@
 // these rise with the offsets.
 
 package import Basics
-internal import Bytes
+import Bytes
 package import Records
 
 package struct RecordSearch: Sendable {

@@ -1,7 +1,7 @@
 // The acknowledgements of acquired records as ShareFetch and ShareAcknowledge have them: ranges of offsets with one type each.
 
-internal import Basics
-internal import WireProtocol
+import Basics
+import WireProtocol
 
 /// How a member acknowledges an acquired record.
 package enum AcknowledgementType: Int8, Hashable, Sendable, CaseIterable {

@@ -6,7 +6,7 @@
 package import Basics
 package import Bytes
 package import Records
-internal import Synchronization
+import Synchronization
 
 /// Whether the member still has the records of a delivery. The event loop writes it, the reader checks it before each record.
 package final class RecordLock: Sendable {

@@ -1,6 +1,6 @@
 // Offsets of a partition as ranges. Most readers finish records in order, so that usually only the first range shrinks.
 
-internal import Basics
+import Basics
 
 /// A set of offsets.
 struct OffsetRanges: Equatable {

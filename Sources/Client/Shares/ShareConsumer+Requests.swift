@@ -1,10 +1,10 @@
 // What a member of a share group sends to the leaders of its partitions. Acknowledgements go along with the next fetch. If none
 // is due, or if someone waits for the result, they go alone.
 
-internal import Basics
-internal import Channel
-internal import Environment
-internal import WireProtocol
+import Basics
+import Channel
+import Environment
+import WireProtocol
 
 extension ShareConsumer {
     func schedule() {

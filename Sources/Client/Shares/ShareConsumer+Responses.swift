@@ -3,10 +3,10 @@
 // An error of the whole response ends the session, and with it the locks of its records. An error of a partition sends the member
 // to another leader, or lets it try again.
 
-internal import Basics
-internal import Channel
-internal import Environment
-internal import WireProtocol
+import Basics
+import Channel
+import Environment
+import WireProtocol
 
 extension ShareConsumer {
     /// Errors after which the same acknowledgement may succeed: the broker could not store it.

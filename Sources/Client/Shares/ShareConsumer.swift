@@ -6,10 +6,10 @@
 // Owner: the client's event loop. `ShareConsumer+Requests` decides what to send, `ShareConsumer+Responses` handles the results.
 
 package import Basics
-internal import Bytes
-internal import Channel
-internal import Environment
-internal import WireProtocol
+import Bytes
+import Channel
+import Environment
+import WireProtocol
 
 /// A consumer in a share group.
 package final class ShareConsumer {

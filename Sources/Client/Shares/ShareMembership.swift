@@ -3,9 +3,9 @@
 // Several members may have one partition, so there is nothing to revoke: a new assignment holds at once, and a member that the
 // coordinator has removed joins again and reads on meanwhile.
 
-internal import Basics
-internal import Environment
-internal import WireProtocol
+import Basics
+import Environment
+import WireProtocol
 
 final class ShareMembership {
     private static let joinEpoch: Int32 = 0

@@ -2,8 +2,8 @@
 //
 // Each request has the next epoch, so at most one is in flight. Owner: the `ShareConsumer`, on the client's event loop.
 
-internal import Basics
-internal import Channel
+import Basics
+import Channel
 
 /// Waits until all acknowledgements that a commit has found have a response.
 final class AcknowledgementWaiter {

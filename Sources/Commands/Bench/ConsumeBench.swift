@@ -2,7 +2,7 @@
 // headers of their batches.
 
 import Basics
-internal import Bytes
+import Bytes
 import Client
 import Environment
 import Reactor

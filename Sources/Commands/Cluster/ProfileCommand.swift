@@ -1,7 +1,7 @@
 // `martlet profile …`: named sets of client properties, so that no command needs them again.
 
 import Basics
-internal import Bytes
+import Bytes
 import Configuration
 import Environment
 import Reactor

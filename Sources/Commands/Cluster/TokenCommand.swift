@@ -1,7 +1,7 @@
 // `martlet token …`: delegation tokens, by which programs log in for a user without knowing the password.
 
 import Basics
-internal import Bytes
+import Bytes
 import Client
 
 package enum TokenCommand {

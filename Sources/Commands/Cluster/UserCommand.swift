@@ -1,7 +1,7 @@
 // `martlet user …`: the users that log in with a password.
 
 import Basics
-internal import Bytes
+import Bytes
 import Client
 import Reactor
 import Security

@@ -1,11 +1,11 @@
 // The options and the file from which a command reads a node's configuration.
 
-internal import Basics
-internal import Bytes
+import Basics
+import Bytes
 package import Configuration
-internal import Environment
-internal import Log
-internal import Reactor
+import Environment
+import Log
+import Reactor
 
 /// The node's configuration according to the command line.
 package struct BrokerOptions: Sendable {

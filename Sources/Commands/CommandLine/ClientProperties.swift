@@ -2,7 +2,7 @@
 // `--command-config` or $MARTLET_CONFIG names the file; the default is the current profile.
 
 import Basics
-internal import Bytes
+import Bytes
 import Configuration
 import Reactor
 import Security

@@ -2,7 +2,7 @@
 // tools read it, and only the user can read it. The file `current` has the name of the profile that commands use by default.
 
 import Basics
-internal import Bytes
+import Bytes
 import Configuration
 import Environment
 import Reactor

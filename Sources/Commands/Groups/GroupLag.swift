@@ -4,7 +4,7 @@ import Basics
 import Client
 import Environment
 import Reactor
-internal import WireProtocol
+import WireProtocol
 
 /// Fetches the lag of a group repeatedly. Owner: the main thread.
 struct GroupWatch {

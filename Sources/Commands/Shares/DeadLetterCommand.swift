@@ -1,11 +1,11 @@
 // `martlet dlq …`: shows the dead letters of share groups, brings them back, and deletes them.
 
 import Basics
-internal import Bytes
+import Bytes
 import Client
 import Reactor
-internal import Records
-internal import WireProtocol
+import Records
+import WireProtocol
 
 package enum DeadLetterCommand {
     package static let spec = CommandSpec(

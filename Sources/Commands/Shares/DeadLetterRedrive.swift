@@ -5,7 +5,7 @@ import Bytes
 import Client
 import Reactor
 import Records
-internal import WireProtocol
+import WireProtocol
 
 enum DeadLetterRedrive {
     static let spec = CommandSpec(

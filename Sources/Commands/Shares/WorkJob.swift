@@ -9,8 +9,8 @@ import Bytes
 import Client
 import Environment
 import Reactor
-internal import Records
-internal import WireProtocol
+import Records
+import WireProtocol
 
 final class WorkJob {
     enum Event: Sendable {

@@ -1,7 +1,7 @@
 // The subcommands `settings`, `set` and `unset` for topics, groups and brokers.
 
 import Basics
-internal import Bytes
+import Bytes
 import Client
 import Configuration
 import Reactor

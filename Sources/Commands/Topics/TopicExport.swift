@@ -6,7 +6,7 @@ import Bytes
 import Client
 import Environment
 import Reactor
-internal import WireProtocol
+import WireProtocol
 
 enum TopicExport {
     static let export = CommandSpec(

@@ -1,6 +1,6 @@
 // The listeners of a node with their security protocols, and the listeners for controllers.
 
-internal import Basics
+import Basics
 
 extension NodeConfiguration {
     /// The listeners for clients and brokers.

@@ -1,6 +1,6 @@
 // The effective configuration of a node: all keys with their values and origins.
 
-internal import Basics
+import Basics
 
 /// The configuration of a node. Keys of the table without a value have their default.
 package struct NodeConfiguration: Sendable {

@@ -1,7 +1,7 @@
 // The style sheet, the script and the icon. They are files beside this one, and part of the program.
 
-internal import Bytes
-internal import Http
+import Bytes
+import Http
 
 enum Assets {
     private static let files: [String: (type: String, content: ByteSlice)] = [

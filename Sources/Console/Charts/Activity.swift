@@ -2,7 +2,7 @@
 // the lags of groups another 140 KiB at most.
 
 package import Basics
-internal import Synchronization
+import Synchronization
 
 /// The state of a node at one moment. Counters rise from the start of the node on.
 package struct ActivityPoint: Sendable {

@@ -1,6 +1,6 @@
 // Small charts, drawn here as SVG. The newest value stands beside the title, for those who do not see the line.
 
-internal import Basics
+import Basics
 
 struct ChartPoint: Sendable {
     var time: Timestamp

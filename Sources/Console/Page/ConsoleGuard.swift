@@ -2,7 +2,7 @@
 // something must come from a page of the console itself: by what the browser says of its origin, and by a token that only such a
 // page has.
 
-internal import Http
+import Http
 
 enum ConsoleGuard {
     /// Returns why a request must not be handled, nil if it may be.

@@ -1,8 +1,8 @@
 // Responses with the headers that protect their readers: a page runs no script but the console's own, loads nothing from
 // elsewhere, stands in no other page, and stays in no cache.
 
-internal import Bytes
-internal import Http
+import Bytes
+import Http
 
 enum ConsoleResponse {
     /// With `same-origin` no other site learns the addresses of pages. With `no-referrer` browsers would name no origin for a form, which

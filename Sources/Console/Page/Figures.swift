@@ -1,6 +1,6 @@
 // Numbers as people read them.
 
-internal import Basics
+import Basics
 
 enum Figures {
     /// `1234567` as `1,234,567`.

@@ -1,7 +1,7 @@
 // What all pages have in common: the head, the menu, notes, and the pieces from which screens are built.
 
-internal import Basics
-internal import Client
+import Basics
+import Client
 
 enum Layout {
     static func document(_ page: Page, for person: Person?) -> Html {

@@ -1,6 +1,6 @@
 // The values of a form: in the query of an address, or in the body of a request.
 
-internal import Basics
+import Basics
 
 /// Names with their values, in the order of the form.
 package struct Query: Sendable {

@@ -1,6 +1,6 @@
 // A request for a page, and the reply to it.
 
-internal import Bytes
+import Bytes
 
 /// A request of somebody who may see pages.
 struct Visit {

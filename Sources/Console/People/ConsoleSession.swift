@@ -1,11 +1,11 @@
 // One request on a thread of the console: finds out who asks, lets people log in and out, and calls the screen.
 
-internal import Basics
-internal import Bytes
-internal import Client
-internal import Environment
-internal import Http
-internal import WireProtocol
+import Basics
+import Bytes
+import Client
+import Environment
+import Http
+import WireProtocol
 
 struct ConsoleSession {
     private static let cookie = "martlet"

@@ -1,9 +1,9 @@
 // Keeps the offsets of groups at earlier visits, to compute their rates.
 
-internal import Basics
-internal import Client
-internal import Reactor
-internal import Synchronization
+import Basics
+import Client
+import Reactor
+import Synchronization
 
 /// Any thread may call.
 final class LagMemory: Sendable {

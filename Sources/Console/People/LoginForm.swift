@@ -1,6 +1,6 @@
 // The page on which people log in.
 
-internal import Http
+import Http
 
 enum LoginForm {
     static func response(next: String, user: String = "", rejection: String? = nil) -> HttpResponse {

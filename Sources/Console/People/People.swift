@@ -1,11 +1,11 @@
 // Who is logged in. Sessions are in memory alone, and end with the process.
 
-internal import Basics
-internal import Channel
-internal import Client
-internal import Environment
-internal import Security
-internal import Synchronization
+import Basics
+import Channel
+import Client
+import Environment
+import Security
+import Synchronization
 
 /// Any thread may call.
 final class People: Sendable {

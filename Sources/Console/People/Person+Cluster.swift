@@ -1,8 +1,8 @@
 // Requests to the cluster that several screens need.
 
-internal import Basics
-internal import Client
-internal import WireProtocol
+import Basics
+import Client
+import WireProtocol
 
 extension Person {
     func topic(_ name: String) throws -> TopicInfo {

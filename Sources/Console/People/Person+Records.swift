@@ -1,9 +1,9 @@
 // Writing single records.
 
-internal import Basics
-internal import Channel
-internal import Client
-internal import Records
+import Basics
+import Channel
+import Client
+import Records
 
 extension Person {
     /// Writes a record, and returns where it lies when all in-sync replicas have it.

@@ -1,13 +1,13 @@
 // Somebody who uses the console: a client of the cluster that acts in that person's name. Pages are made on threads of their own,
 // which wait for the client's responses.
 
-internal import Basics
-internal import Channel
-internal import Client
-internal import Environment
-internal import Reactor
-internal import Security
-internal import Synchronization
+import Basics
+import Channel
+import Client
+import Environment
+import Reactor
+import Security
+import Synchronization
 
 /// A value that one thread waits for and another one gives.
 final class Promise<Value: Sendable>: Sendable {

@@ -6,7 +6,7 @@
 // cycles, until the balance is the best possible and no partition has moved without need (`PartitionBalance`). Racks are in
 // `UniformAssignment+Racks`.
 
-internal import Basics
+import Basics
 
 enum UniformAssignment {
     /// The most passes over all topics, for different subscriptions. Most groups need two. Chains of overlapping subscriptions

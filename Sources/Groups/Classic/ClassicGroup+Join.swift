@@ -1,8 +1,8 @@
 // JoinGroup in a classic group: for new, known and static members (KIP-345), in each state of the group. A new dynamic member
 // first gets a member id, and joins with it (KIP-394).
 
-internal import Basics
-internal import Bytes
+import Basics
+import Bytes
 package import Coordination
 package import WireProtocol
 

@@ -1,9 +1,9 @@
 // The rebalance of a classic group: which members the coordinator waits for, and for how long, and what happens to members that
 // do not join, do not sync, or send no heartbeats.
 
-internal import Basics
-internal import Coordination
-internal import WireProtocol
+import Basics
+import Coordination
+import WireProtocol
 
 extension ClassicGroup {
     // MARK: Joining

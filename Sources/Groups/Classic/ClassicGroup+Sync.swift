@@ -1,7 +1,7 @@
 // SyncGroup, Heartbeat and LeaveGroup in a classic group, and the check of its offset commits.
 
 package import Basics
-internal import Bytes
+import Bytes
 package import Coordination
 package import WireProtocol
 

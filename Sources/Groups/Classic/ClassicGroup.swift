@@ -5,9 +5,9 @@
 // generations is in memory only: a member whose generation is lost joins again.
 
 package import Basics
-internal import Bytes
+import Bytes
 package import Coordination
-internal import Records
+import Records
 package import WireProtocol
 
 /// A group of the classic protocol.

@@ -1,9 +1,9 @@
 // A member of a classic group: the fields of its JoinGroup request, its assignment, and its parked requests.
 
-internal import Basics
+import Basics
 package import Bytes
-internal import Coordination
-internal import WireProtocol
+import Coordination
+import WireProtocol
 
 /// A protocol that a classic member supports: the name of an assignor, and the member's metadata for it.
 package struct MemberProtocol: Equatable, Sendable {

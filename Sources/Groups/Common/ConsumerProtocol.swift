@@ -5,10 +5,10 @@
 //
 // Rule: each version begins with the fields of the one before, so an unknown newer version is decoded as the newest known one.
 
-internal import Basics
-internal import Bytes
-internal import ClusterImage
-internal import WireProtocol
+import Basics
+import Bytes
+import ClusterImage
+import WireProtocol
 
 enum ConsumerProtocol {
     /// The protocol type of all consumers.

@@ -1,6 +1,6 @@
 // Errors of consumer and share groups. The codes and texts are Kafka's: clients act on the codes, and people search for the texts.
 
-internal import Basics
+import Basics
 package import WireProtocol
 
 /// Why a request of a member is rejected.

@@ -1,7 +1,7 @@
 // What the records and responses of consumer groups and share groups have in common: keys about one member, and lists of partitions.
 
-internal import Basics
-internal import WireProtocol
+import Basics
+import WireProtocol
 
 /// The key of a record about one member.
 protocol MemberRecordKey: WireStruct {

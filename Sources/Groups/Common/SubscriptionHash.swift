@@ -10,7 +10,7 @@
 // All integers are little-endian. The hash of a group is over the hashes of its topics in the order of their names; it is 0
 // without topics.
 
-internal import Basics
+import Basics
 package import ClusterImage
 
 package enum SubscriptionHash {

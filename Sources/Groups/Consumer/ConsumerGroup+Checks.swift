@@ -1,7 +1,7 @@
 // What a heartbeat of a consumer group must fulfil before the group acts on it.
 
-internal import Basics
-internal import Patterns
+import Basics
+import Patterns
 package import WireProtocol
 
 extension ConsumerGroup {

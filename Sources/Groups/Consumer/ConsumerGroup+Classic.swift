@@ -5,8 +5,8 @@
 // member still owns. A SyncGroup returns its current assignment. A Heartbeat gets REBALANCE_IN_PROGRESS when another step is due.
 // No member waits for others, and no member is the leader.
 
-internal import Basics
-internal import Bytes
+import Basics
+import Bytes
 package import Coordination
 package import WireProtocol
 

@@ -1,7 +1,7 @@
 // The description of a consumer group.
 
-internal import Basics
-internal import ClusterImage
+import Basics
+import ClusterImage
 package import WireProtocol
 
 extension ConsumerGroup {

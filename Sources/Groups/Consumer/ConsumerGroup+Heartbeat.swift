@@ -4,8 +4,8 @@
 // the target assignment, then the current assignment of the member. The response has an assignment if the member joins, if its
 // request had all fields (as after an error), or if the assignment has changed.
 
-internal import Basics
-internal import ClusterImage
+import Basics
+import ClusterImage
 package import Coordination
 package import WireProtocol
 

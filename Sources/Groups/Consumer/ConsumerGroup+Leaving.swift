@@ -6,9 +6,9 @@
 // `group.consumer.migration.policy` allows it.
 
 package import Basics
-internal import ClusterImage
-internal import Coordination
-internal import WireProtocol
+import ClusterImage
+import Coordination
+import WireProtocol
 
 extension ConsumerGroup {
     mutating func leave(

@@ -5,9 +5,9 @@
 // Generations become epochs, and epochs generations. A conversion is one decision: the tombstones of one group come before the
 // records of the other.
 
-internal import Basics
+import Basics
 package import Bytes
-internal import ClusterImage
+import ClusterImage
 package import Coordination
 package import WireProtocol
 

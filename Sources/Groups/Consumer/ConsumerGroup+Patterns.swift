@@ -6,11 +6,11 @@
 // in Kafka, internal topics match, too. With an authorizer, a topic matches only if the client whose heartbeat started the
 // matching may describe it.
 
-internal import Access
-internal import Basics
-internal import ClusterImage
-internal import Coordination
-internal import Patterns
+import Access
+import Basics
+import ClusterImage
+import Coordination
+import Patterns
 
 /// The state of matching the expressions of a group.
 struct PatternMatching: Sendable {

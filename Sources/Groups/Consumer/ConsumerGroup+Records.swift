@@ -1,9 +1,9 @@
 // The records of a consumer group. Their order within a decision is Kafka's, and part of it matters: a member's current
 // assignment is deleted before its target assignment, and that before the member.
 
-internal import Basics
-internal import Coordination
-internal import WireProtocol
+import Basics
+import Coordination
+import WireProtocol
 
 extension ConsumerGroup {
     /// Adds a record to the result, and applies it at once.

@@ -4,9 +4,9 @@
 // for a new epoch, but not before the assignment interval has passed since the last one (KIP-1263), so that many members that
 // join at once need one assignment. Only the differences from the last target are written.
 
-internal import Basics
+import Basics
 package import ClusterImage
-internal import Coordination
+import Coordination
 
 extension ConsumerGroup {
     /// The interval at which the topics are checked without a known change.

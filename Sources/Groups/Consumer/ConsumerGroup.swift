@@ -9,9 +9,9 @@
 // assignment is the group epoch for which it was made. The member epoch is the epoch of the target assignment that the member has
 // reached. They begin at 1, with an empty target, as in Kafka since 4.3: 0 is the epoch of a member that joins.
 
-internal import Basics
-internal import Coordination
-internal import WireProtocol
+import Basics
+import Coordination
+import WireProtocol
 
 /// A consumer group, which may have members of the classic protocol, too.
 package struct ConsumerGroup: Sendable {

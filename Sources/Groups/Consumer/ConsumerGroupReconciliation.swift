@@ -6,7 +6,7 @@
 // it revoked it. So a partition never has two owners. A member keeps its epoch while it revokes, since its commits for those
 // partitions must be valid. It enters the epoch of the target with the first step after that.
 
-internal import Basics
+import Basics
 
 /// One step of a member towards its target assignment.
 struct ConsumerGroupReconciliation {

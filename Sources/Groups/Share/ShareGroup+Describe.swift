@@ -1,8 +1,8 @@
 // What tools see of a share group.
 
-internal import Basics
-internal import ClusterImage
-internal import Coordination
+import Basics
+import ClusterImage
+import Coordination
 package import WireProtocol
 
 extension ShareGroup {

@@ -4,9 +4,9 @@
 // assignment. Then the group asks for states of partitions that have none; the heartbeat after that can assign them.
 
 package import Basics
-internal import ClusterImage
-internal import Coordination
-internal import WireProtocol
+import ClusterImage
+import Coordination
+import WireProtocol
 
 /// States that the share coordinator has to begin.
 package struct ShareInitialization: Hashable, Sendable {

@@ -1,8 +1,8 @@
 // AlterShareGroupOffsets and DeleteShareGroupOffsets in a share group without members.
 
-internal import Basics
-internal import ClusterImage
-internal import Coordination
+import Basics
+import ClusterImage
+import Coordination
 
 extension ShareGroup {
     /// Lets partitions begin anew. The epoch rises, so that leaders with the former state are refused.

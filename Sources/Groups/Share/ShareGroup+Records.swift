@@ -1,8 +1,8 @@
 // The records of a share group, in Kafka's order.
 
-internal import Basics
-internal import Coordination
-internal import WireProtocol
+import Basics
+import Coordination
+import WireProtocol
 
 extension ShareGroup {
     /// Adds a record to the result, and applies it at once.

@@ -3,9 +3,9 @@
 // Rule: the group epoch rises when members, subscriptions or topics change, and when partitions have got a state. A heartbeat
 // makes the target assignment for it, but not before the assignment interval has passed since the last one.
 
-internal import Basics
-internal import ClusterImage
-internal import Coordination
+import Basics
+import ClusterImage
+import Coordination
 
 extension ShareGroup {
     /// The next epoch. Only a damaged record can have the greatest epoch.

@@ -6,9 +6,9 @@
 // coordinator has a state of them.
 
 package import Basics
-internal import ClusterImage
-internal import Coordination
-internal import WireProtocol
+import ClusterImage
+import Coordination
+import WireProtocol
 
 package struct ShareGroup: Sendable {
     package let id: String

@@ -1,7 +1,7 @@
 // A member of a share group. It gets its target assignment at once: several members may have the same partition.
 
-internal import Basics
-internal import WireProtocol
+import Basics
+import WireProtocol
 
 package struct ShareGroupMember: Hashable, Sendable {
     /// Member epochs with a special meaning in requests.

@@ -4,9 +4,9 @@
 // begin with their first record, however late they are noticed. The record remembers which ones are such, so that a repeated
 // attempt begins there, too.
 
-internal import Basics
-internal import ClusterImage
-internal import WireProtocol
+import Basics
+import ClusterImage
+import WireProtocol
 
 struct ShareGroupPartitions: Hashable, Sendable {
     struct Topic: Hashable, Sendable {

@@ -1,10 +1,10 @@
 // The segment that compaction writes, in files with the suffix `.cleaned`. The batches keep their offsets. `finish` syncs the files; then
 // `SegmentSwap` replaces the old segments by it.
 
-internal import Basics
-internal import Bytes
-internal import Environment
-internal import Records
+import Basics
+import Bytes
+import Environment
+import Records
 
 /// The writer of one compacted segment.
 struct CleanedSegment {

@@ -7,10 +7,10 @@
 // Any thread of the pool may run a step, one at a time.
 
 package import Basics
-internal import Bytes
-internal import Environment
-internal import Records
-internal import Synchronization
+import Bytes
+import Environment
+import Records
+import Synchronization
 
 /// A running compaction.
 package final class CompactionRun: Sendable {

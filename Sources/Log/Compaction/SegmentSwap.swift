@@ -13,10 +13,10 @@
 // The rules are those of Kafka, so that either can open the other's log directories. A .swap file whose base offset is not below that of a
 // .cleaned file belongs to step 2. In steps 2 and 5 the .log file is renamed first.
 
-internal import Basics
-internal import Bytes
-internal import Environment
-internal import Records
+import Basics
+import Bytes
+import Environment
+import Records
 
 enum SegmentSwap {
     /// Steps 2 and 5: changes the suffix of the files of the segment at `base`, and syncs the partition directory.

@@ -2,7 +2,7 @@
 // fails: Linux may drop the data of a failed sync, and a later sync would succeed without them. The log uses no other way to its files, so
 // no failed sync is overlooked.
 
-internal import Bytes
+import Bytes
 package import Environment
 
 /// Takes the log directory offline after a failed sync.

@@ -3,8 +3,8 @@
 // Invariant: a log directory that is offline stays so until the process ends. The free space is measured at intervals. In between each
 // accepted request is subtracted, so that fast producers cannot use up the reserve before the next measurement.
 
-internal import Basics
-internal import Environment
+import Basics
+import Environment
 package import Synchronization
 
 /// The health of a log directory. Any thread may call.

@@ -7,8 +7,8 @@
 // `close` waits for running operations. Each of them holds one of three locks, whichever is free, and `close` takes all three, so that
 // operations do not wait for each other. No other lock is taken inside.
 
-internal import Environment
-internal import Synchronization
+import Environment
+import Synchronization
 
 /// A file system whose operations on paths fail after the gate was closed.
 struct LogFileSystem: FileSystem {

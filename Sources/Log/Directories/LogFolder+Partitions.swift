@@ -8,8 +8,8 @@
 // Each function syncs the log directory before it returns.
 
 package import Basics
-internal import Bytes
-internal import Environment
+import Bytes
+import Environment
 
 extension LogFolder {
     private static let deletedSuffix = "-delete"

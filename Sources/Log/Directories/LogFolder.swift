@@ -12,9 +12,9 @@
 //     <topic>-<partition>/               the partition directories
 
 package import Basics
-internal import Bytes
+import Bytes
 package import Environment
-internal import Synchronization
+import Synchronization
 
 /// A log directory in use. Any thread may call.
 package final class LogFolder: Sendable {

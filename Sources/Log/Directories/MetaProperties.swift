@@ -6,7 +6,7 @@
 //     directory.id=81GDrX5ARUeXAvIvU88V0Q
 
 package import Basics
-internal import Bytes
+import Bytes
 package import Environment
 
 /// The identity of a log directory.

@@ -5,7 +5,7 @@
 //
 // The metadata log, checkpoints, indexes and deletions may use the reserve.
 
-internal import Basics
+import Basics
 
 /// Limits of free space for one disk.
 package struct SpaceLimits: Hashable, Sendable {

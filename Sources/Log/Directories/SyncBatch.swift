@@ -3,9 +3,9 @@
 // `SyncBatch` is a file system that defers syncs and renames until `commit`. That syncs the disk, so that all contents are durable, renames
 // the files, and syncs the disk again. So each checkpoint is replaced in the safe order.
 
-internal import Bytes
+import Bytes
 package import Environment
-internal import Synchronization
+import Synchronization
 
 /// A file system that defers syncs and renames until `commit`. For one thread.
 package final class SyncBatch: FileSystem {

@@ -2,8 +2,8 @@
 //
 // The node starts as if the file was missing: each log depends on its own files and on the other checkpoints.
 
-internal import Bytes
-internal import Environment
+import Bytes
+import Environment
 
 package struct UnreadableCheckpoint: Hashable, Sendable {
     package var name: String

@@ -6,10 +6,10 @@
 // cause (`UnsyncedWrites`), is an error, never the end of the log.
 
 package import Basics
-internal import Bytes
+import Bytes
 package import Environment
-internal import Records
-internal import Synchronization
+import Records
+import Synchronization
 
 /// What the loader did to a log, for the log line.
 package struct LogRecovery: Hashable, Sendable {

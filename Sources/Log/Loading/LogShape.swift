@@ -9,8 +9,8 @@
 //     orders 1 385 0 77 1299709811
 
 package import Basics
-internal import Environment
-internal import Synchronization
+import Environment
+import Synchronization
 
 /// The shape of a log.
 package struct LogShape: Hashable, Sendable {

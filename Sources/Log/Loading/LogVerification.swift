@@ -5,9 +5,9 @@
 // point, or before a good one, is an error with its position, and the log stays unchanged.
 
 package import Basics
-internal import Bytes
+import Bytes
 package import Environment
-internal import Records
+import Records
 
 /// Reads the whole log, and decides whether it can be loaded.
 package struct LogVerification {

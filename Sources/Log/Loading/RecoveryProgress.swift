@@ -1,6 +1,6 @@
 // How far a starting node is with opening its logs, for probes and people who wait for it.
 
-internal import Synchronization
+import Synchronization
 
 /// Counts what is left to open. Any thread may call.
 package final class RecoveryProgress: Sendable {

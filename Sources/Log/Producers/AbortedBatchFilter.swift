@@ -1,7 +1,7 @@
 // The transactions in a log that is being compacted (KIP-98): which batches belong to an aborted one, and which markers still have records
 // of their transaction before them.
 
-internal import Basics
+import Basics
 package import Records
 
 /// Tracks the transactions of a log. The caller passes each batch once, in order.

@@ -3,8 +3,8 @@
 // A permit belongs to one question to the coordinator, as Kafka's verification guard does. A transaction marker removes it:
 // otherwise a late batch of the ended transaction would begin one that no coordinator ends.
 
-internal import Basics
-internal import Records
+import Basics
+import Records
 
 /// Where a batch comes from, which decides what the log checks.
 package enum AppendOrigin: Hashable, Sendable {

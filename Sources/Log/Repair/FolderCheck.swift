@@ -1,7 +1,7 @@
 // The check of a whole log directory: its checkpoints and its partitions. After a repair it writes the checkpoints.
 
 package import Basics
-internal import Bytes
+import Bytes
 package import Environment
 
 package struct FolderCheck {

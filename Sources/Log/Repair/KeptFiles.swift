@@ -3,9 +3,9 @@
 // The file is named after the segment and the position of the bytes: `<segment>.log.<position>.damaged`, with `-2` and so on after
 // the position if the name exists. No program reads it; an operator may delete it.
 
-internal import Basics
-internal import Bytes
-internal import Environment
+import Basics
+import Bytes
+import Environment
 
 /// The kept files of one partition directory.
 struct KeptFiles {

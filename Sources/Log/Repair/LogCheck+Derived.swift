@@ -1,9 +1,9 @@
 // Checks of the files that are derived from the batches: indexes, aborted transactions, producer snapshots.
 
-internal import Basics
-internal import Bytes
-internal import Environment
-internal import Records
+import Basics
+import Bytes
+import Environment
+import Records
 
 extension LogCheck {
     private static let rebuildHint = "repair rebuilds it from the batches"

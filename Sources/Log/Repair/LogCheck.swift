@@ -5,9 +5,9 @@
 // the check reports only certain damage.
 
 package import Basics
-internal import Bytes
+import Bytes
 package import Environment
-internal import Records
+import Records
 
 package struct LogCheck {
     let directory: String

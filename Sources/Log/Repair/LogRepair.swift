@@ -8,9 +8,9 @@
 // gap above that for lost records.
 
 package import Basics
-internal import Bytes
+import Bytes
 package import Environment
-internal import Records
+import Records
 
 package struct LogRepair {
     package enum Mode: Hashable, Sendable {

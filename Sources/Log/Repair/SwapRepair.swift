@@ -2,10 +2,10 @@
 // such a log: it cannot tell which of the segments has which records. If the old segments still have all records, also as `.deleted`
 // files, they are restored. If they are gone, the compacted segment replaces them, and is then checked like any other.
 
-internal import Basics
-internal import Bytes
-internal import Environment
-internal import Records
+import Basics
+import Bytes
+import Environment
+import Records
 
 struct SwapRepair {
     private let path: String

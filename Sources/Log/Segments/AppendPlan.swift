@@ -4,7 +4,7 @@
 // failed write.
 
 package import Basics
-internal import Records
+import Records
 
 extension PartitionLog {
     /// The result for one batch of a request.

@@ -1,9 +1,9 @@
 // The search for the next good batch after damaged bytes.
 
-internal import Basics
-internal import Bytes
-internal import Environment
-internal import Records
+import Basics
+import Bytes
+import Environment
+import Records
 
 enum BatchSearch {
     /// Returns the first position in `range` of a complete batch with a valid checksum and offsets inside `offsets`.

@@ -4,8 +4,8 @@
 // returns them (`SegmentReading`). Damage is remembered until the process ends.
 
 package import Basics
-internal import Bytes
-internal import Records
+import Bytes
+import Records
 
 /// Why there is no good batch at a position.
 package enum DamageCause: Error, Hashable, Sendable, CustomStringConvertible {

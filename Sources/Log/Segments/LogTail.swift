@@ -6,8 +6,8 @@
 // were written since the last one.
 
 package import Basics
-internal import Bytes
-internal import Environment
+import Bytes
+import Environment
 package import Records
 
 /// The end of a log. A plan advances a copy, which replaces the original after the write has succeeded.

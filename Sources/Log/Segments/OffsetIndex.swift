@@ -4,10 +4,10 @@
 //
 // An entry says: the batch whose last offset is base + relative begins at byte `position` of the .log file.
 
-internal import Basics
+import Basics
 package import Bytes
-internal import Environment
-internal import Records
+import Environment
+import Records
 
 /// The positions of the batches that have an entry, by offset.
 package typealias OffsetIndex = SparseIndex<OffsetIndexEntry>

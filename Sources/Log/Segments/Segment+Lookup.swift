@@ -4,10 +4,10 @@
 // memory.
 
 package import Basics
-internal import Bytes
-internal import Environment
-internal import Records
-internal import Synchronization
+import Bytes
+import Environment
+import Records
+import Synchronization
 
 extension Segment {
     /// Runs `body` with the offset index.

@@ -3,8 +3,8 @@
 // The size of the file does not change, so nothing reads this space. After a stop or a crash it stays with the file, and the next batches
 // use it.
 
-internal import Environment
-internal import Synchronization
+import Environment
+import Synchronization
 
 extension Segment {
     /// Smaller segments get their space with each write: most partitions write little.

@@ -3,10 +3,10 @@
 // The active segment grows at its end only. A read ends at the published size, never at that of the file. A sealed segment does not change.
 
 package import Basics
-internal import Bytes
+import Bytes
 package import Environment
-internal import Records
-internal import Synchronization
+import Records
+import Synchronization
 
 /// A segment, shared by the log and its readers. Its files are closed with the last reference, or when a sealed segment is idle.
 package final class Segment: Sendable {

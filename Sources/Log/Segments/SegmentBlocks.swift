@@ -1,9 +1,9 @@
 // Batches of a .log file, read in blocks, so that a scan needs one system call for each block. Checks what a batch shows by itself:
 // `SegmentScanner` and `SegmentWalk` compare it with its neighbours.
 
-internal import Bytes
-internal import Environment
-internal import Records
+import Bytes
+import Environment
+import Records
 
 struct SegmentBlocks {
     /// The size of a block. A larger batch is read at once.

@@ -4,7 +4,7 @@
 // A segment is listed after it is sealed and synced. Before that its file must stay open: the system reports a failed write only to
 // those who have the file open. No lock is taken while the list's own is held.
 
-internal import Synchronization
+import Synchronization
 
 /// The open sealed segments of all logs of a node.
 package final class SegmentHandles: Sendable {

@@ -3,10 +3,10 @@
 // An event loop must not wait for the disk. Its read throws `.wouldBlock` when it needs a byte that is not in memory, or would have to
 // verify too many; then a thread of the pool repeats the read.
 
-internal import Basics
-internal import Bytes
-internal import Environment
-internal import Records
+import Basics
+import Bytes
+import Environment
+import Records
 
 /// Whether a read may wait for the disk.
 package enum DiskAccess: Hashable, Sendable {

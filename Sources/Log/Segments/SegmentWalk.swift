@@ -6,7 +6,7 @@
 // counts as good only after the next one was read.
 
 package import Basics
-internal import Bytes
+import Bytes
 package import Environment
 package import Records
 

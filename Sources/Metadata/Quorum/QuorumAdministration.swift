@@ -1,10 +1,10 @@
 // Requests to describe the metadata quorum and to change its voters (KIP-595, KIP-836, KIP-853). The quorum's leader handles
 // them.
 
-internal import Basics
-internal import Configuration
-internal import Environment
-internal import Raft
+import Basics
+import Configuration
+import Environment
+import Raft
 package import WireProtocol
 
 extension DescribeQuorumRequest: ControllerRequest {

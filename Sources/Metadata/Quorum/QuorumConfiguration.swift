@@ -1,6 +1,6 @@
 // The settings of the metadata quorum in a node's configuration.
 
-internal import Basics
+import Basics
 package import Configuration
 package import Raft
 

@@ -5,11 +5,11 @@
 //
 // Owner: the controller's loop. One request is in flight at a time, and a rejected one is tried again later.
 
-internal import Basics
-internal import Configuration
-internal import Environment
-internal import Raft
-internal import WireProtocol
+import Basics
+import Configuration
+import Environment
+import Raft
+import WireProtocol
 
 package final class QuorumMembership {
     private static let retryDelay: Duration = .seconds(2)

@@ -1,8 +1,8 @@
 // Converts the quorum's requests to those of the protocol, and back: Vote, BeginQuorumEpoch, EndQuorumEpoch, Fetch and
 // FetchSnapshot of the metadata log. Also converts the voters to a control record. `QuorumWire+Responses` has the responses.
 
-internal import Basics
-internal import Bytes
+import Basics
+import Bytes
 package import Raft
 package import WireProtocol
 

@@ -1,7 +1,7 @@
 // CreateAcls and DeleteAcls. Without an authorizer the response is SECURITY_DISABLED, as in Kafka: tools that mirror clusters expect this
 // and continue.
 
-internal import Controller
+import Controller
 package import WireProtocol
 
 extension CreateAclsResponse.AclCreationResult: ErrorAndMessage {}

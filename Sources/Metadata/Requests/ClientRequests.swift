@@ -1,9 +1,9 @@
 // Requests of clients that the active controller handles. Any broker accepts them and forwards them (KIP-590, `Envelope`). The
 // response leaves when all loops of the controller's node have applied the change.
 
-internal import Controller
-internal import Basics
-internal import Environment
+import Controller
+import Basics
+import Environment
 package import WireProtocol
 
 package enum ClientRequests {

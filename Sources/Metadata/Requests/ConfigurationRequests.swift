@@ -1,7 +1,7 @@
 // AlterConfigs replaces all values of a resource, IncrementalAlterConfigs (KIP-339) changes some. Each resource has its own
 // result.
 
-internal import Controller
+import Controller
 package import WireProtocol
 
 /// The result for one resource, which is the same in both responses.

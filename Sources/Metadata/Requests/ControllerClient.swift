@@ -7,11 +7,11 @@
 // may get a request twice, and must recognise the second one. All other errors are responses to the caller.
 
 package import Basics
-internal import Channel
-internal import ClusterImage
-internal import Controller
+import Channel
+import ClusterImage
+import Controller
 package import Environment
-internal import Raft
+import Raft
 package import WireProtocol
 
 package final class ControllerClient {

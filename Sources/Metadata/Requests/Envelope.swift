@@ -1,11 +1,11 @@
 // Forwards a client's request to the active controller on another node (KIP-590). An Envelope request carries it in the
 // client's version, with the client's identity.
 
-internal import Controller
-internal import Access
-internal import Authorization
+import Controller
+import Access
+import Authorization
 package import Basics
-internal import Bytes
+import Bytes
 package import WireProtocol
 
 /// The client that a broker forwards a request for.

@@ -1,11 +1,11 @@
 // Requests of nodes to the active controller: registration, heartbeats, producer ids, and the log directories and in-sync
 // replicas of partitions. `Controller` makes the decisions.
 
-internal import Basics
-internal import ClusterImage
-internal import Controller
-internal import Environment
-internal import Raft
+import Basics
+import ClusterImage
+import Controller
+import Environment
+import Raft
 package import WireProtocol
 
 extension BrokerRegistrationResponse: ResponseWithErrorCode {}

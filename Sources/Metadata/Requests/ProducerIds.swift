@@ -3,9 +3,9 @@
 //
 // Owner: one loop, which has blocks of its own.
 
-internal import Basics
+import Basics
 package import Environment
-internal import WireProtocol
+import WireProtocol
 
 package final class ProducerIds {
     private let node: NodeContext

@@ -1,10 +1,10 @@
 // AlterClientQuotas, and the quota of partitions that a client creates and deletes (KIP-599).
 
-internal import Basics
-internal import ClusterImage
-internal import Controller
-internal import Environment
-internal import Quotas
+import Basics
+import ClusterImage
+import Controller
+import Environment
+import Quotas
 package import WireProtocol
 
 extension MetadataDriver {

@@ -3,7 +3,7 @@
 // Most requests are sent as they are. A deletion names the topics by the ids that they had at the first attempt: somebody may have made
 // a new topic of the same name since.
 
-internal import Basics
+import Basics
 package import ClusterImage
 package import WireProtocol
 

@@ -3,9 +3,9 @@
 
 package import Access
 package import Authorization
-internal import Basics
-internal import ClusterImage
-internal import Controller
+import Basics
+import ClusterImage
+import Controller
 package import WireProtocol
 
 extension DescribeQuorumRequest { package static var right: AccessOperation { .describe } }

@@ -6,10 +6,10 @@
 // when it counts, by the controller's own clock. A controller of Apache Kafka does not know that field. What has not reached it when
 // this node looks for another controller is dropped with the connection.
 
-internal import Basics
-internal import Environment
-internal import Synchronization
-internal import WireProtocol
+import Basics
+import Environment
+import Synchronization
+import WireProtocol
 
 /// Whether the client of a request has given it up. Any thread may call.
 package final class Withdrawal: Sendable {

@@ -1,12 +1,12 @@
 // Requests for delegation tokens (KIP-48). The controller finds a token by its secret, and adds the secret to a new one.
 
 package import Basics
-internal import Bytes
-internal import ClusterImage
-internal import Configuration
-internal import Controller
-internal import Environment
-internal import Security
+import Bytes
+import ClusterImage
+import Configuration
+import Controller
+import Environment
+import Security
 package import WireProtocol
 
 extension CreateDelegationTokenResponse: ResponseWithErrorCode {}

@@ -1,8 +1,8 @@
 // AlterUserScramCredentials: the controller stores keys that are computed from the salted password. Nobody can log in with them.
 
-internal import Bytes
-internal import Controller
-internal import Security
+import Bytes
+import Controller
+import Security
 package import WireProtocol
 
 extension AlterUserScramCredentialsResponse.AlterUserScramCredentialsResult: ErrorAndMessage {}

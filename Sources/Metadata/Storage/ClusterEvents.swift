@@ -2,13 +2,13 @@
 // log and stored nowhere else. They go back as far as the log does, but by at most `ClusterEventReader.bytesMax`.
 
 package import Basics
-internal import Bytes
+import Bytes
 package import ClusterImage
-internal import Configuration
-internal import Controller
+import Configuration
+import Controller
 package import Log
-internal import Records
-internal import WireProtocol
+import Records
+import WireProtocol
 
 /// What one decision of the controller has changed.
 package struct ClusterEvent: Hashable, Sendable {

@@ -6,7 +6,7 @@
 package import Basics
 package import ClusterImage
 package import Configuration
-internal import Controller
+import Controller
 package import Raft
 package import WireProtocol
 

@@ -6,8 +6,8 @@ package import Basics
 package import ClusterImage
 package import Environment
 package import Log
-internal import Raft
-internal import Records
+import Raft
+import Records
 
 package struct MetadataInspection: Sendable {
     package struct Voter: Sendable {

@@ -1,15 +1,15 @@
 // Loads the metadata at the start of a node: the newest snapshot, and the records of the log after it.
 
-internal import Basics
-internal import Bytes
-internal import ClusterImage
+import Basics
+import Bytes
+import ClusterImage
 package import Configuration
 package import Controller
 package import Environment
 package import Log
-internal import Raft
-internal import Records
-internal import WireProtocol
+import Raft
+import Records
+import WireProtocol
 
 /// The metadata log with all that follows from its contents.
 package struct LoadedMetadata {

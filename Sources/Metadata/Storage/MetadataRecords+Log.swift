@@ -3,10 +3,10 @@
 //     control record key:  version int16 (0) | type int16
 //                          2 leader change, 3 snapshot header, 4 snapshot footer, 5 kraft version, 6 voters
 
-internal import Bytes
-internal import ClusterImage
-internal import Records
-internal import WireProtocol
+import Bytes
+import ClusterImage
+import Records
+import WireProtocol
 
 /// The types of control records that concern the quorum.
 enum ControlType: Int16 {

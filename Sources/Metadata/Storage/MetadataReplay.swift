@@ -1,13 +1,13 @@
 // Applies batches of the metadata log and its snapshots to the image, the voters and the level of kraft.version. Used at the
 // start, after a truncation, and by `MetadataInspection`.
 
-internal import Basics
-internal import Bytes
-internal import ClusterImage
-internal import Log
-internal import Raft
-internal import Records
-internal import WireProtocol
+import Basics
+import Bytes
+import ClusterImage
+import Log
+import Raft
+import Records
+import WireProtocol
 
 struct MetadataReplay: Sendable {
     private(set) var image: ClusterImage

@@ -8,14 +8,14 @@
 // A snapshot is written under another name, synced and renamed, and its directory is synced. Only then may the log below its end be
 // deleted, oldest segments first.
 
-internal import Basics
-internal import Bytes
-internal import ClusterImage
-internal import Environment
-internal import Log
-internal import Raft
-internal import Records
-internal import WireProtocol
+import Basics
+import Bytes
+import ClusterImage
+import Environment
+import Log
+import Raft
+import Records
+import WireProtocol
 
 /// The metadata of all records below `end`.
 struct MetadataSnapshot: Sendable {

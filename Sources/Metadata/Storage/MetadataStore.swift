@@ -7,12 +7,12 @@
 //     ../bootstrap.checkpoint                             written by Kafka's earlier releases: the feature levels
 
 package import Basics
-internal import Bytes
+import Bytes
 package import ClusterImage
-internal import Controller
+import Controller
 package import Environment
 package import Log
-internal import Raft
+import Raft
 package import WireProtocol
 
 /// The files of the metadata log. The starting thread uses them first, then the controller's loop and the pool.

@@ -3,13 +3,13 @@
 // Owner: the controller's loop. The pool writes the files, one snapshot at a time. A failed snapshot is logged and has no other
 // effect, since the log is complete without it.
 
-internal import Basics
-internal import ClusterImage
+import Basics
+import ClusterImage
 package import Configuration
 package import Environment
-internal import Log
-internal import Raft
-internal import WireProtocol
+import Log
+import Raft
+import WireProtocol
 
 package final class SnapshotWriter {
     private struct Committed: Sendable {

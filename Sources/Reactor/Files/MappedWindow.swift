@@ -8,9 +8,9 @@
 // larger than these keeps them.
 
 package import Bytes
-internal import CLinux
+import CLinux
 package import Environment
-internal import Synchronization
+import Synchronization
 
 /// A window of the real file system.
 ///

@@ -4,9 +4,9 @@
 // to the caller and not repeated.
 
 package import Bytes
-internal import CLinux
+import CLinux
 package import Environment
-internal import Glibc
+import Glibc
 
 /// A file of the real file system.
 package final class RealFile: File {

@@ -1,9 +1,9 @@
 // The real file system: files and directories by path. `RealFile` is an open file. Any thread may call.
 
-internal import Bytes
-internal import CLinux
+import Bytes
+import CLinux
 package import Environment
-internal import Glibc
+import Glibc
 
 /// The file system of the real environment.
 package struct RealFileSystem: FileSystem {

@@ -2,7 +2,7 @@
 //
 // Invariant: `unsentCount` is the size of all pieces without the first `headSent` bytes of the first. An empty queue has no memory.
 
-internal import Bytes
+import Bytes
 
 struct SendQueue {
     private var pieces: [Outgoing] = []

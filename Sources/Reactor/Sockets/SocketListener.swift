@@ -4,11 +4,11 @@
 // If descriptors or memory run out, or the system reports another lasting error, the listener stops for `pause`, and new
 // connections wait in the queue of the kernel. So the loop does not retry without end.
 
-internal import Basics
-internal import CLinux
-internal import Environment
-internal import Glibc
-internal import Synchronization
+import Basics
+import CLinux
+import Environment
+import Glibc
+import Synchronization
 
 /// The listener of the real environment.
 ///

@@ -1,9 +1,9 @@
 // TCP for the environment: listeners, and connections with a deadline.
 
-internal import Basics
-internal import CLinux
+import Basics
+import CLinux
 package import Environment
-internal import Synchronization
+import Synchronization
 
 /// The network of the real environment.
 package final class SocketNetwork: Network {

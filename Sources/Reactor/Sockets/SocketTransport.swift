@@ -5,12 +5,12 @@
 // for writability only after the kernel has rejected bytes. An idle connection has this object and a slot of the poller, but no
 // buffer.
 
-internal import Basics
+import Basics
 package import Bytes
 package import Environment
-internal import Glibc
-internal import CLinux
-internal import Synchronization
+import Glibc
+import CLinux
+import Synchronization
 
 /// The transport of the real environment.
 ///

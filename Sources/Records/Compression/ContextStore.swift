@@ -1,6 +1,6 @@
 // Reuse of the contexts of compression libraries: to create one costs more than to compress a batch.
 
-internal import Synchronization
+import Synchronization
 
 /// A limited number of unused contexts, by address. Any thread may call.
 final class ContextStore: Sendable {

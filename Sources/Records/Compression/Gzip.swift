@@ -1,7 +1,7 @@
 // gzip (RFC 1952) by zlib. Several members count as one stream, as in Java's reader.
 
-internal import Bytes
-internal import CZlib
+import Bytes
+import CZlib
 
 /// A gzip decompression stream.
 @safe

@@ -1,8 +1,8 @@
 // The lz4 frame format by liblz4. Compressed frames have the form that Java's reader accepts: independent blocks of 64 KiB, no
 // content size, and only the checksum of the header. Any frame can be decompressed.
 
-internal import Bytes
-internal import CLZ4
+import Bytes
+import CLZ4
 
 /// An lz4 decompression stream.
 @safe

@@ -6,8 +6,8 @@
 // All integers are big-endian. A frame header may be repeated between blocks (joined streams). A block begins with its
 // decompressed size. Three bytes of a block expand to at most 64. A larger size is an error before memory is allocated.
 
-internal import Bytes
-internal import CSnappy
+import Bytes
+import CSnappy
 
 /// A snappy decompression stream, block by block.
 final class Snappy: DecompressionStream {

@@ -1,8 +1,8 @@
 // Zstandard (RFC 8878) by libzstd. Several frames count as one stream. The window of a frame is at most the default of the library
 // (128 MiB); only the used part takes memory.
 
-internal import Bytes
-internal import CZstd
+import Bytes
+import CZstd
 
 /// A zstd decompression stream.
 @safe

@@ -1,7 +1,7 @@
 // The node's settings for fetches from leaders. A fetch can follow each record, so that they are read from the configuration once.
 
-internal import Basics
-internal import Configuration
+import Basics
+import Configuration
 
 struct FetcherSettings {
     /// Delay of the next fetch after an error.

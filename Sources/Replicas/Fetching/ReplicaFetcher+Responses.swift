@@ -1,16 +1,16 @@
 // Handles the leader's response for one partition. The follower appends the batches unchanged, truncates a log that differs
 // from the leader's, and restarts a log whose next records the leader has deleted.
 
-internal import Basics
-internal import Bytes
-internal import Channel
-internal import Configuration
-internal import Environment
-internal import Log
-internal import Metadata
-internal import Records
-internal import Replication
-internal import WireProtocol
+import Basics
+import Bytes
+import Channel
+import Configuration
+import Environment
+import Log
+import Metadata
+import Records
+import Replication
+import WireProtocol
 
 extension ReplicaFetcher {
     /// Handles the response for one partition. `requested` is the position that was fetched.

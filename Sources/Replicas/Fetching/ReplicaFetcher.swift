@@ -4,15 +4,15 @@
 // After an error, and during a truncation, a partition waits while the others continue. A fetch session (KIP-227) names the
 // partitions once, and later only changes. `ReplicaFetcher+Responses` handles the responses. Owner: its loop.
 
-internal import Basics
-internal import Channel
-internal import ClusterImage
-internal import Configuration
-internal import Environment
-internal import Log
-internal import Metadata
-internal import Replication
-internal import WireProtocol
+import Basics
+import Channel
+import ClusterImage
+import Configuration
+import Environment
+import Log
+import Metadata
+import Replication
+import WireProtocol
 
 final class ReplicaFetcher {
     struct FollowedPartition {

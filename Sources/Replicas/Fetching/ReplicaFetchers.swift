@@ -4,12 +4,12 @@
 // Replicas with the same leader share its fetchers (`num.replica.fetchers`), and each fetcher belongs to one loop. Owner: the
 // loop.
 
-internal import Basics
-internal import ClusterImage
-internal import Configuration
+import Basics
+import ClusterImage
+import Configuration
 package import Environment
-internal import Metadata
-internal import Replication
+import Metadata
+import Replication
 
 package final class ReplicaFetchers {
     /// Identifies a fetcher by its leader and its number among the fetchers for that leader.

@@ -5,8 +5,8 @@
 // that the version allows, base offset, size, CRC, header, records.
 
 package import Basics
-internal import Bytes
-internal import Configuration
+import Bytes
+import Configuration
 package import Records
 package import WireProtocol
 

@@ -1,7 +1,7 @@
 // OAUTHBEARER (RFC 7628): the client shows a token of an issuer that the server trusts.
 
-internal import Basics
-internal import Bytes
+import Basics
+import Bytes
 
 /// The first message of a client.
 package struct BearerMessage {

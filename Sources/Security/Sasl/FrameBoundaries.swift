@@ -1,6 +1,6 @@
 // Where frames of `length (int32, big-endian), bytes` end in a stream that others read.
 
-internal import Bytes
+import Bytes
 
 struct FrameBoundaries {
     /// The part of a length that was received.

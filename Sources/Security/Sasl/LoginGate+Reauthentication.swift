@@ -1,8 +1,8 @@
 // Further logins on an open connection (KIP-368). They are requests like others, so that their responses leave in order.
 
-internal import Basics
-internal import Bytes
-internal import Environment
+import Basics
+import Bytes
+import Environment
 package import WireProtocol
 
 extension LoginGate {

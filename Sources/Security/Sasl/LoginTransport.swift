@@ -2,10 +2,10 @@
 // meanwhile waits. Where the server sets an end to the login, the connection logs in again before (KIP-368). Used only inside its event
 // loop.
 
-internal import Basics
-internal import Bytes
-internal import Environment
-internal import WireProtocol
+import Basics
+import Bytes
+import Environment
+import WireProtocol
 
 final class LoginTransport: Transport, TransportHandler {
     private enum State {

@@ -1,7 +1,7 @@
 // SCRAM (RFC 5802, RFC 7677): both sides prove that they know the password, and neither sends it.
 
-internal import Basics
-internal import COpenSsl
+import Basics
+import COpenSsl
 
 /// The raw values are those of Kafka's metadata.
 package enum ScramMechanism: Int8, Sendable, CaseIterable {

@@ -1,7 +1,7 @@
 // The subject of a certificate as text, exactly as Java writes it (RFC 2253), since access rules and `super.users` name principals in
 // that form. What would not be exact is refused: two names must never become one.
 
-internal import Basics
+import Basics
 
 package enum CertificateName {
     /// Attributes that Java writes by name. All others are written by number, and their values in hexadecimal digits.

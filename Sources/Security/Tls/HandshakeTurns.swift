@@ -1,8 +1,8 @@
 // The order of the handshakes of one event loop. Each takes some milliseconds of the processor, and many clients connect at once when a
 // node comes back. The loop does one in a turn, so that who is connected waits for no more than that.
 
-internal import Basics
-internal import Environment
+import Basics
+import Environment
 
 /// Used only inside its event loop.
 final class HandshakeTurns {

@@ -2,7 +2,7 @@
 
 package import Basics
 package import Environment
-internal import Synchronization
+import Synchronization
 
 /// Returns who has shown the certificate with the name `subject`, in DER. An error closes the connection.
 package typealias Identification = @Sendable (_ subject: [UInt8]) throws(SecurityError) -> Principal

@@ -4,10 +4,10 @@
 // that is sent. So an idle connection has no buffer. Ranges of files are read piece by piece, so that a connection holds no more than
 // `encryptedMax` bytes of them.
 
-internal import Basics
-internal import Bytes
-internal import COpenSsl
-internal import Environment
+import Basics
+import Bytes
+import COpenSsl
+import Environment
 
 @safe
 final class SecureTransport: Transport, TransportHandler {

@@ -1,7 +1,7 @@
 // What a node needs to know of a certificate: whose it is, the host names that it has, and when it expires.
 
 package import Basics
-internal import COpenSsl
+import COpenSsl
 
 package struct TlsCertificate: Hashable, Sendable {
     /// The name of the owner, in DER.

@@ -1,6 +1,6 @@
 // Loads certificates, keys and rules into OpenSSL. Connections share a context, which lives until the last of them has ended.
 
-internal import COpenSsl
+import COpenSsl
 
 /// Any thread may use it.
 @safe

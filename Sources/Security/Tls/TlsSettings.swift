@@ -1,6 +1,6 @@
 // What a listener or a client needs for TLS, as their configuration says it.
 
-internal import Bytes
+import Bytes
 package import Environment
 
 /// Certificates and keys, in memory.

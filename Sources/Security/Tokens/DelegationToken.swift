@@ -1,7 +1,7 @@
 // Secrets of delegation tokens (KIP-48). A secret is the digest of the token's id with a key that all nodes have, so no node
 // stores it.
 
-internal import Basics
+import Basics
 
 package struct DelegationTokenKey: Sendable {
     private let key: [UInt8]

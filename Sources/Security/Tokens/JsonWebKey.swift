@@ -1,8 +1,8 @@
 // Public keys of the issuers of tokens (RFC 7517), by which signatures are checked.
 
-internal import Basics
+import Basics
 package import Bytes
-internal import COpenSsl
+import COpenSsl
 
 package struct JsonWebKey: Hashable, Sendable {
     private enum Kind: Hashable {

@@ -1,8 +1,8 @@
 // JSON Web Tokens (RFC 7519) in their short form: a header, claims and a signature, each in base64 without padding, with points between.
 
-internal import Basics
-internal import Bytes
-internal import COpenSsl
+import Basics
+import Bytes
+import COpenSsl
 
 /// How a token is signed (RFC 7518). Only the issuer has the private key.
 package enum SignatureAlgorithm: Hashable, Sendable {

@@ -3,10 +3,10 @@
 //
 // Any thread may read them. Fetches begin and end inside one loop.
 
-internal import Basics
-internal import Bytes
+import Basics
+import Bytes
 package import Environment
-internal import Synchronization
+import Synchronization
 
 package final class TokenKeys: Sendable {
     /// Times between two fetches.

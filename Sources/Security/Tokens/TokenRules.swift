@@ -1,7 +1,7 @@
 // Which tokens a listener accepts for a login, and whom they name.
 
 package import Basics
-internal import Bytes
+import Bytes
 
 package struct TokenRules: Sendable {
     package var keys: TokenKeys

@@ -1,6 +1,6 @@
 // The settings of an own login with tokens, in the spellings of Kafka's Java clients and of librdkafka.
 
-internal import Basics
+import Basics
 package import Environment
 
 extension TokenSource {

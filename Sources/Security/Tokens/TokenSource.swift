@@ -6,7 +6,7 @@
 package import Basics
 package import Bytes
 package import Environment
-internal import Synchronization
+import Synchronization
 
 package final class TokenSource: Sendable {
     package enum Origin: Sendable {

@@ -1,8 +1,8 @@
 // A request to an issuer of tokens, by HTTP or HTTPS.
 
-internal import Basics
-internal import Bytes
-internal import CCurl
+import Basics
+import Bytes
+import CCurl
 package import Environment
 
 package struct WebRequest: Sendable {

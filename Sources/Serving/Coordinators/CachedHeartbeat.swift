@@ -1,9 +1,9 @@
 // The response to a heartbeat, which the connection repeats as long as the coordinator's `HeartbeatLease` is valid.
 
-internal import Basics
-internal import Bytes
-internal import Groups
-internal import WireProtocol
+import Basics
+import Bytes
+import Groups
+import WireProtocol
 
 /// Owner: the loop of one connection.
 final class CachedHeartbeat {

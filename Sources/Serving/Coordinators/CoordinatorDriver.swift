@@ -5,14 +5,14 @@
 // new epoch, a new coordinator reads the log again (`CoordinatorLoader`). Records that are decided in one turn of the loop
 // share a batch. `PartitionCoordinator` decides when a reply leaves.
 
-internal import Basics
-internal import Coordination
-internal import Environment
-internal import Log
-internal import Metadata
-internal import Records
-internal import Replicas
-internal import Replication
+import Basics
+import Coordination
+import Environment
+import Log
+import Metadata
+import Records
+import Replicas
+import Replication
 
 /// The differences between kinds of coordinators.
 struct CoordinatorKind<Core: CoordinatorCore>: Sendable {

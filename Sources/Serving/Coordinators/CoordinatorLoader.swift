@@ -5,12 +5,12 @@
 // skipped and logged, as is the rest of a batch that cannot be read, since one record must not make all groups unavailable. A
 // wrong checksum ends the loading with an error.
 
-internal import Basics
-internal import Bytes
-internal import Coordination
-internal import Environment
-internal import Log
-internal import Records
+import Basics
+import Bytes
+import Coordination
+import Environment
+import Log
+import Records
 
 /// What the loader returns for one record or control batch.
 enum LoadedRecord<Record: CoordinatorRecord>: Sendable {

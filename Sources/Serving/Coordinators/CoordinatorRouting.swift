@@ -1,11 +1,11 @@
 // The way of a request to the coordinator that decides it: the partition that its key belongs to, and the loop that owns this partition.
 
-internal import Basics
-internal import ClusterImage
+import Basics
+import ClusterImage
 package import Coordination
-internal import Environment
-internal import Metadata
-internal import Replicas
+import Environment
+import Metadata
+import Replicas
 package import WireProtocol
 
 /// A kind of coordinators that each loop has.

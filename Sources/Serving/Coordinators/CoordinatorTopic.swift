@@ -1,7 +1,7 @@
 // The topics that have the state of coordinators: how they are made, and which partition a group or a transactional id belongs to.
 
-internal import Configuration
-internal import WireProtocol
+import Configuration
+import WireProtocol
 
 struct CoordinatorTopic: Sendable {
     let name: String

@@ -1,16 +1,16 @@
 // The group coordinators: their configuration, and how requests name a client.
 
-internal import Authorization
-internal import Basics
-internal import ClusterImage
-internal import Configuration
+import Authorization
+import Basics
+import ClusterImage
+import Configuration
 package import Coordination
-internal import Environment
+import Environment
 package import Groups
-internal import Metadata
-internal import Records
-internal import Replicas
-internal import WireProtocol
+import Metadata
+import Records
+import Replicas
+import WireProtocol
 
 typealias GroupDriver = CoordinatorDriver<GroupCoordinator>
 

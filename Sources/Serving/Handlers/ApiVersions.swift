@@ -1,14 +1,14 @@
 // ApiVersions: the APIs and versions that this listener serves, and the features of the cluster.
 
-internal import Basics
-internal import Bytes
-internal import ClusterImage
-internal import Controller
-internal import Metadata
-internal import Replicas
-internal import Synchronization
-internal import Telemetry
-internal import WireProtocol
+import Basics
+import Bytes
+import ClusterImage
+import Controller
+import Metadata
+import Replicas
+import Synchronization
+import Telemetry
+import WireProtocol
 
 extension ClientSoftware {
     fileprivate init(_ request: ApiVersionsRequest, _ clientId: String?) {

@@ -1,8 +1,8 @@
 // Requests for the active controller. A broker forwards those of its clients. Requests that come by a listener for controllers
 // are handled only if this node has the active controller.
 
-internal import Basics
-internal import Environment
+import Basics
+import Environment
 package import Metadata
 package import WireProtocol
 

@@ -1,9 +1,9 @@
 // SaslHandshake and SaslAuthenticate on a connection that is open already.
 // `LoginGate` handles the first login, before the connection gets any request.
 
-internal import Bytes
-internal import Security
-internal import WireProtocol
+import Bytes
+import Security
+import WireProtocol
 
 enum LoginsHandler {
     static func handshake(_ request: SaslHandshakeRequest, _ call: Call) {

@@ -1,12 +1,12 @@
 // Metadata: brokers, topics, partitions and leaders. A request for an unknown topic can create it.
 
-internal import Basics
-internal import ClusterImage
-internal import Configuration
-internal import Controller
-internal import Metadata
-internal import Replicas
-internal import WireProtocol
+import Basics
+import ClusterImage
+import Configuration
+import Controller
+import Metadata
+import Replicas
+import WireProtocol
 
 enum MetadataHandler {
     static func handle(_ request: MetadataRequest, _ call: Call) {

@@ -1,12 +1,12 @@
 // Requests of the metadata quorum on a listener for controllers: Vote, BeginQuorumEpoch, EndQuorumEpoch, and Fetch and
 // FetchSnapshot of the metadata log. The quorum responds when everything that the response relies on is durable.
 
-internal import Basics
-internal import Environment
-internal import Log
-internal import Metadata
-internal import Raft
-internal import WireProtocol
+import Basics
+import Environment
+import Log
+import Metadata
+import Raft
+import WireProtocol
 
 enum QuorumHandler {
     static func handle<Request: QuorumRequestMessage>(_ request: Request, _ call: Call) {

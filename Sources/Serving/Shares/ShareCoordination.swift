@@ -1,15 +1,15 @@
 // The coordinators of the stored states of share partitions. The room `Sharing` has the handlers of the requests for them.
 
-internal import Basics
-internal import Configuration
+import Basics
+import Configuration
 package import Coordination
-internal import Environment
+import Environment
 package import Groups
-internal import Log
-internal import Metadata
-internal import Records
+import Log
+import Metadata
+import Records
 package import Replicas
-internal import Replication
+import Replication
 package import Shares
 
 typealias ShareStateDriver = CoordinatorDriver<ShareStateCoordinator>

@@ -1,8 +1,8 @@
 // The leaders of share partitions as the shard of their loop knows them. The room `Sharing` has them.
 
 package import Basics
-internal import Environment
-internal import Metadata
+import Environment
+import Metadata
 package import Monitoring
 package import Replicas
 

@@ -1,12 +1,12 @@
 // AddPartitionsToTxn and AddOffsetsToTxn. Older versions come from clients and have one transaction; newer ones come from the leaders of
 // partitions, which add them or ask whether they belong to a transaction (KIP-890).
 
-internal import Basics
-internal import ClusterImage
-internal import Controller
-internal import Replicas
-internal import Transactions
-internal import WireProtocol
+import Basics
+import ClusterImage
+import Controller
+import Replicas
+import Transactions
+import WireProtocol
 
 enum AddPartitionsHandler {
     private typealias Result = AddPartitionsToTxnResponse.AddPartitionsToTxnResult

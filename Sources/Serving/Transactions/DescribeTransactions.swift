@@ -1,12 +1,12 @@
 // ListTransactions and DescribeTransactions (KIP-664): the transactional ids whose coordinators are on this node.
 
-internal import Basics
-internal import Coordination
-internal import Groups
-internal import Metadata
-internal import Patterns
-internal import Transactions
-internal import WireProtocol
+import Basics
+import Coordination
+import Groups
+import Metadata
+import Patterns
+import Transactions
+import WireProtocol
 
 enum ListTransactionsHandler {
     static func handle(_ request: ListTransactionsRequest, _ call: Call) {

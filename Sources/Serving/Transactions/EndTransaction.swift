@@ -1,7 +1,7 @@
 // EndTxn: a producer commits or aborts its transaction.
 
-internal import Transactions
-internal import WireProtocol
+import Transactions
+import WireProtocol
 
 enum EndTransactionHandler {
     /// The first version of the newer protocol (KIP-890).

@@ -5,14 +5,14 @@
 // reads its log again in the same epoch continues with the markers that are left: another marker for the same transaction could
 // arrive when the producer has begun its next one, and end that, too. Owner: the loop of the coordinator.
 
-internal import Basics
-internal import ClusterImage
-internal import Coordination
-internal import Environment
-internal import Metadata
-internal import Replicas
-internal import Transactions
-internal import WireProtocol
+import Basics
+import ClusterImage
+import Coordination
+import Environment
+import Metadata
+import Replicas
+import Transactions
+import WireProtocol
 
 /// A transaction whose markers are being written.
 final class MarkedTransaction {

@@ -1,15 +1,15 @@
 // The transaction coordinators: their configuration, and the way of a request to them, on this node or on another one.
 
-internal import Basics
-internal import ClusterImage
-internal import Configuration
-internal import Coordination
-internal import Environment
-internal import Metadata
-internal import Records
-internal import Replicas
-internal import Transactions
-internal import WireProtocol
+import Basics
+import ClusterImage
+import Configuration
+import Coordination
+import Environment
+import Metadata
+import Records
+import Replicas
+import Transactions
+import WireProtocol
 
 typealias TransactionDriver = CoordinatorDriver<TransactionCoordinator>
 

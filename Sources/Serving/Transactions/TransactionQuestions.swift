@@ -1,9 +1,9 @@
 // What a produce request asks the coordinator of its transaction: all partitions in one question.
 
-internal import Basics
-internal import Environment
-internal import Transactions
-internal import WireProtocol
+import Basics
+import Environment
+import Transactions
+import WireProtocol
 
 /// Owner: the loop of the request's connection.
 final class TransactionQuestions {

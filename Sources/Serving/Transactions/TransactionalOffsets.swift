@@ -1,15 +1,15 @@
 // TxnOffsetCommit: offsets of a group that count when the transaction of a producer is committed. The group's partition takes part in the
 // transaction, as any other one does.
 
-internal import Basics
-internal import ClusterImage
-internal import Coordination
-internal import Environment
-internal import Groups
-internal import Log
-internal import Replicas
-internal import Transactions
-internal import WireProtocol
+import Basics
+import ClusterImage
+import Coordination
+import Environment
+import Groups
+import Log
+import Replicas
+import Transactions
+import WireProtocol
 
 enum TransactionalOffsetsHandler {
     /// The first version of the newer protocol, whose clients add no partitions (KIP-890).

@@ -1,18 +1,18 @@
 // WriteTxnMarkers: the end of transactions, for the partitions that this node leads. Offsets of groups have their coordinator, which must
 // know of the end before the response leaves.
 
-internal import Basics
-internal import ClusterImage
-internal import Configuration
-internal import Coordination
-internal import Environment
-internal import Groups
-internal import Log
-internal import Metadata
-internal import Records
-internal import Replicas
-internal import Replication
-internal import WireProtocol
+import Basics
+import ClusterImage
+import Configuration
+import Coordination
+import Environment
+import Groups
+import Log
+import Metadata
+import Records
+import Replicas
+import Replication
+import WireProtocol
 
 enum WriteMarkersHandler {
     static func handle(_ request: WriteTxnMarkersRequest, _ call: Call) {

@@ -1,13 +1,13 @@
 // AlterShareGroupOffsets and DeleteShareGroupOffsets: where a share group without members begins to read.
 
-internal import Basics
-internal import ClusterImage
-internal import Groups
-internal import Metadata
-internal import Replicas
-internal import Serving
-internal import Shares
-internal import WireProtocol
+import Basics
+import ClusterImage
+import Groups
+import Metadata
+import Replicas
+import Serving
+import Shares
+import WireProtocol
 
 extension Call {
     /// The error of a request to change a share group that no coordinator has to see.

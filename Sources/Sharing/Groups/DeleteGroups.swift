@@ -1,9 +1,9 @@
 // DeleteGroups for groups of all kinds. Of a share group, the states at the share coordinator go first.
 
-internal import Coordination
-internal import Groups
-internal import Serving
-internal import WireProtocol
+import Coordination
+import Groups
+import Serving
+import WireProtocol
 
 enum DeleteGroupsHandler {
     private typealias Result = DeleteGroupsResponse.DeletableGroupResult

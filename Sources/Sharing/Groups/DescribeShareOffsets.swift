@@ -1,13 +1,13 @@
 // DescribeShareGroupOffsets: where a share group begins to read in each partition, and how many records are left (KIP-1226).
 
-internal import Basics
-internal import ClusterImage
-internal import Groups
-internal import Metadata
-internal import Replicas
-internal import Serving
-internal import Shares
-internal import WireProtocol
+import Basics
+import ClusterImage
+import Groups
+import Metadata
+import Replicas
+import Serving
+import Shares
+import WireProtocol
 
 enum DescribeShareOffsetsHandler {
     private typealias Group = DescribeShareGroupOffsetsResponse.DescribeShareGroupOffsetsResponseGroup

@@ -1,13 +1,13 @@
 // The high watermarks of partitions, from this broker or from the brokers that lead them.
 
-internal import Basics
-internal import ClusterImage
-internal import Environment
-internal import Metadata
-internal import Replicas
-internal import Replication
-internal import Serving
-internal import WireProtocol
+import Basics
+import ClusterImage
+import Environment
+import Metadata
+import Replicas
+import Replication
+import Serving
+import WireProtocol
 
 extension Shard {
     /// `then` gets an offset or an error for each partition.

@@ -1,14 +1,14 @@
 // ShareGroupHeartbeat and ShareGroupDescribe, and the states that a share group needs for its partitions.
 
-internal import Basics
-internal import ClusterImage
-internal import Environment
-internal import Groups
-internal import Metadata
-internal import Replicas
-internal import Serving
-internal import Shares
-internal import WireProtocol
+import Basics
+import ClusterImage
+import Environment
+import Groups
+import Metadata
+import Replicas
+import Serving
+import Shares
+import WireProtocol
 
 extension Shard {
     /// Whether the cluster has share groups.

@@ -3,12 +3,12 @@
 //
 // Owner: a loop.
 
-internal import Basics
-internal import Environment
-internal import Replicas
-internal import Serving
-internal import Shares
-internal import WireProtocol
+import Basics
+import Environment
+import Replicas
+import Serving
+import Shares
+import WireProtocol
 
 /// How far the work on a share partition is done.
 struct ShareStateSummary: Hashable, Sendable {

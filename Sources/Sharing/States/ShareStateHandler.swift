@@ -1,13 +1,13 @@
 // The requests between nodes for the states of share partitions: each coordinator decides its part.
 
-internal import Basics
-internal import ClusterImage
-internal import Coordination
-internal import Metadata
-internal import Replicas
-internal import Serving
-internal import Shares
-internal import WireProtocol
+import Basics
+import ClusterImage
+import Coordination
+import Metadata
+import Replicas
+import Serving
+import Shares
+import WireProtocol
 
 enum ShareStateHandler {
     static func handle<Request: ShareStateRequest>(_ request: Request, _ call: Call) {

@@ -1,11 +1,11 @@
 // The form that all requests for the states of share partitions have: partitions by topic, and a result for each. Those who ask and the
 // coordinators use the same types.
 
-internal import Basics
-internal import Coordination
-internal import Serving
-internal import Shares
-internal import WireProtocol
+import Basics
+import Coordination
+import Serving
+import Shares
+import WireProtocol
 
 protocol ShareStateRequest: RequestMessage where Response: ShareStateResponse {
     associatedtype Topic: ShareStateTopic

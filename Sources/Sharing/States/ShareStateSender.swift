@@ -3,14 +3,14 @@
 //
 // Owner: a loop.
 
-internal import Basics
-internal import ClusterImage
-internal import Environment
-internal import Metadata
-internal import Replicas
-internal import Serving
-internal import Shares
-internal import WireProtocol
+import Basics
+import ClusterImage
+import Environment
+import Metadata
+import Replicas
+import Serving
+import Shares
+import WireProtocol
 
 final class ShareStateSender<Request: ShareStateRequest> {
     typealias Question = Request.Topic.Partition

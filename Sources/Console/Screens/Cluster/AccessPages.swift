@@ -1,9 +1,9 @@
 // Who may do what, and by which rule; users and their limits.
 
-internal import Access
-internal import Basics
-internal import Client
-internal import WireProtocol
+import Access
+import Basics
+import Client
+import WireProtocol
 
 enum AccessPages {
     private enum Tab: String, CaseIterable {

@@ -1,8 +1,8 @@
 // The brokers with their log directories and settings.
 
-internal import Basics
-internal import Client
-internal import Environment
+import Basics
+import Client
+import Environment
 
 enum BrokerPages {
     static func list(_ visit: Visit) throws -> Reply {

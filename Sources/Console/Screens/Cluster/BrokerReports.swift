@@ -1,8 +1,8 @@
 // The log directories and metrics of all brokers, as they report them.
 
-internal import Basics
-internal import Client
-internal import Environment
+import Basics
+import Client
+import Environment
 
 struct BrokerReports {
     /// The lag of a group in all its topics.

@@ -1,9 +1,9 @@
 // The metrics that clients push (KIP-714): the last values of each client, and which metrics they are asked for.
 
-internal import Basics
-internal import Client
-internal import Environment
-internal import Reactor
+import Basics
+import Client
+import Environment
+import Reactor
 
 enum ClientMetricsPages {
     /// Common to all names that clients have.

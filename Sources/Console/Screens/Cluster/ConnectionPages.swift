@@ -1,8 +1,8 @@
 // Who is connected to the brokers, and the end of a connection.
 
-internal import Basics
-internal import Client
-internal import Environment
+import Basics
+import Client
+import Environment
 
 /// The pages about clients.
 enum ClientTabs: String, CaseIterable {

@@ -1,7 +1,7 @@
 // The recent changes of the cluster, from the metadata log.
 
-internal import Basics
-internal import Client
+import Basics
+import Client
 
 enum EventPages {
     private static let titles = [

@@ -1,8 +1,8 @@
 // The first page: problems, charts, and groups that are behind. The number of its requests does not depend on that of topics.
 
-internal import Basics
-internal import Client
-internal import Environment
+import Basics
+import Client
+import Environment
 
 enum Overview {
     private static let problemsMax = 20

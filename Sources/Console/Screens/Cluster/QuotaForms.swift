@@ -1,8 +1,8 @@
 // Forms that set and delete the limits of clients.
 
-internal import Basics
-internal import Client
-internal import Security
+import Basics
+import Client
+import Security
 
 enum QuotaForms {
     /// The limits by the names of the protocol.

@@ -1,8 +1,8 @@
 // The forms of access rules: the question what somebody may do, a new rule, and the end of one.
 
-internal import Access
-internal import Basics
-internal import Client
+import Access
+import Basics
+import Client
 
 enum RuleForms {
     private static let types: [ResourceType] = [.topic, .group, .transactionalId, .cluster]

@@ -1,9 +1,9 @@
 // The settings of a topic or broker: those that somebody has changed first, each with its meaning and where it comes from.
 
-internal import Basics
-internal import Client
-internal import Configuration
-internal import Environment
+import Basics
+import Client
+import Configuration
+import Environment
 
 enum Settings {
     /// Those that people look for most stand there with their defaults, too.

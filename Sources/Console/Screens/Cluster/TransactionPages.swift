@@ -1,8 +1,8 @@
 // Transactions: what is open, since when, and in which partitions readers of committed records wait for its end.
 
-internal import Basics
-internal import Client
-internal import Reactor
+import Basics
+import Client
+import Reactor
 
 enum TransactionPages {
     static func list(_ visit: Visit) throws -> Reply {

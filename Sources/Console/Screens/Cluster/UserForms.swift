@@ -1,8 +1,8 @@
 // The forms of users with passwords, and of the limits of clients.
 
-internal import Basics
-internal import Client
-internal import Security
+import Basics
+import Client
+import Security
 
 enum UserForms {
     static func mechanism(_ user: UserInfo) -> String { ScramMechanism(rawValue: user.mechanism)?.name ?? "\(user.mechanism)" }

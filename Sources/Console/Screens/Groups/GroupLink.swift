@@ -1,7 +1,7 @@
 // The connection to the coordinator of one group, for the time of a request.
 
-internal import Basics
-internal import Client
+import Basics
+import Client
 
 struct GroupLink: Sendable {
     let group: String

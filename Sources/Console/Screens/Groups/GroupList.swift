@@ -1,8 +1,8 @@
 // The list of groups. Their lags are those that the brokers keep for their metrics, so that one request to each broker is enough.
 
-internal import Basics
-internal import Client
-internal import Environment
+import Basics
+import Client
+import Environment
 
 enum GroupList {
     static func show(_ visit: Visit) throws -> Reply {

@@ -1,11 +1,11 @@
 // Moves the committed offsets of a group: first the choice, then what would change, then the change itself, which has exactly the
 // offsets that were shown. Only where the group has read beyond such an offset meanwhile, it stays: a step forward must not take it back.
 
-internal import Basics
-internal import Client
-internal import Environment
-internal import Reactor
-internal import WireProtocol
+import Basics
+import Client
+import Environment
+import Reactor
+import WireProtocol
 
 enum GroupOffsets {
     private static let partitionsMax = 2000

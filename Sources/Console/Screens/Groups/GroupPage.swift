@@ -1,8 +1,8 @@
 // One group: why it is behind, its partitions, its members, and what has happened to it.
 
-internal import Basics
-internal import Client
-internal import Reactor
+import Basics
+import Client
+import Reactor
 
 enum GroupPage {
     static func show(_ visit: Visit) throws -> Reply {

@@ -1,7 +1,7 @@
 // Why a group is behind, in a sentence, and what helps. The first cause that applies is the one that counts.
 
-internal import Basics
-internal import Client
+import Basics
+import Client
 
 struct GroupVerdict {
     var tone: Layout.Tone

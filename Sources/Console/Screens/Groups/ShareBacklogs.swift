@@ -1,9 +1,9 @@
 // What share groups have not finished, and their dead letters. No metric has these numbers, so each group is asked, as long as there
 // is time.
 
-internal import Basics
-internal import Client
-internal import Reactor
+import Basics
+import Client
+import Reactor
 
 struct ShareBacklogs {
     struct Backlog {

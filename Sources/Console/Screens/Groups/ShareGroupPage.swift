@@ -1,7 +1,7 @@
 // A share group: what its records wait for, which one holds up a partition, and where those are that it has given up.
 
-internal import Basics
-internal import Client
+import Basics
+import Client
 
 enum ShareGroupPage {
     private static let problemsMax = 5

@@ -1,8 +1,8 @@
 // What a group page says of members that make no progress. The record at fault is known to their logs alone: a member may have fetched
 // many before it fails. So the page names where to look, and leaves it to people to name the record behind which the group goes on.
 
-internal import Basics
-internal import Client
+import Basics
+import Client
 
 struct StandstillText {
     let report: GroupLagReport

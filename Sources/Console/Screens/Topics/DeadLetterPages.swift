@@ -1,11 +1,11 @@
 // The dead letters of a topic: where they came from, and the way back of all that wait.
 
-internal import Basics
-internal import Bytes
-internal import Client
-internal import Environment
-internal import Reactor
-internal import Records
+import Basics
+import Bytes
+import Client
+import Environment
+import Reactor
+import Records
 
 enum DeadLetterPages {
     /// Time to count where the dead letters go.

@@ -1,9 +1,9 @@
 // The form that writes a record.
 
-internal import Basics
-internal import Bytes
-internal import Client
-internal import Records
+import Basics
+import Bytes
+import Client
+import Records
 
 enum ProducePage {
     static func show(_ visit: Visit) throws -> Reply {

@@ -1,9 +1,9 @@
 // What a search finds as a file: a JSON object in each line, as `martlet consume -o json` prints it, newest first.
 
-internal import Basics
-internal import Bytes
-internal import Client
-internal import Reactor
+import Basics
+import Bytes
+import Client
+import Reactor
 
 enum RecordExport {
     private static let countMax = 10_000

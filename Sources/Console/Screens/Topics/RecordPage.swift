@@ -1,11 +1,11 @@
 // One record with all its parts. A dead letter can go back to the topic that it came from.
 
-internal import Basics
-internal import Bytes
-internal import Client
-internal import Environment
-internal import Reactor
-internal import Records
+import Basics
+import Bytes
+import Client
+import Environment
+import Reactor
+import Records
 
 enum RecordPage {
     /// Limit of the search for an older record.

@@ -1,10 +1,10 @@
 // A search in the records of a topic, as the address of the page has it. The address has the progress, too, so that the console
 // keeps no state for a search.
 
-internal import Basics
-internal import Client
-internal import Reactor
-internal import Records
+import Basics
+import Client
+import Reactor
+import Records
 
 struct RecordQuery {
     /// Results on a page, until somebody asks for more.

@@ -1,6 +1,6 @@
 // How the bytes of a record are shown: as text where they are text, and otherwise as hexadecimal numbers.
 
-internal import Bytes
+import Bytes
 
 enum RecordText {
     private static let previewMax = 300

@@ -1,7 +1,7 @@
 // The form that creates a topic.
 
-internal import Basics
-internal import Client
+import Basics
+import Client
 
 enum TopicCreation {
     static func show(_ visit: Visit) throws -> Reply {

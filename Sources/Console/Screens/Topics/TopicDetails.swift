@@ -1,9 +1,9 @@
 // The partitions of a topic, who reads it, and its settings.
 
-internal import Basics
-internal import Client
-internal import Environment
-internal import Reactor
+import Basics
+import Client
+import Environment
+import Reactor
 
 enum TopicDetails {
     /// Time to ask groups one by one.

@@ -1,9 +1,9 @@
 // What the list of topics and the head of a topic say of its records.
 
-internal import Basics
-internal import Client
-internal import Environment
-internal import Reactor
+import Basics
+import Client
+import Environment
+import Reactor
 
 struct TopicFigures {
     /// The number of partitions on a page up to which their records are counted.

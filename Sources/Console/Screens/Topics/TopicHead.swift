@@ -1,6 +1,6 @@
 // What the pages of one topic have in common: its name, and the way to the others.
 
-internal import Client
+import Client
 
 enum TopicHead {
     enum Tab: String, CaseIterable {

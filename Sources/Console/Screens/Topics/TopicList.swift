@@ -1,8 +1,8 @@
 // The list of topics: searched, sorted and cut into pages here, so that it opens as fast with thousands.
 
-internal import Basics
-internal import Client
-internal import Environment
+import Basics
+import Client
+import Environment
 
 enum TopicList {
     private enum Sorting: String {

@@ -1,12 +1,12 @@
 // The records of a topic, newest first. Each request searches for `stepTime` and returns its results. The script of the page then
 // requests the next part, until there are enough results. So a search ends when its page is left, and shows how far it has come.
 
-internal import Basics
-internal import Bytes
-internal import Client
-internal import Environment
-internal import Reactor
-internal import Records
+import Basics
+import Bytes
+import Client
+import Environment
+import Reactor
+import Records
 
 enum TopicRecords {
     /// The time for which one request searches.

@@ -1,7 +1,7 @@
 // The forms that delete a topic, or all of its records.
 
-internal import Basics
-internal import Client
+import Basics
+import Client
 
 enum TopicRemoval {
     static func delete(_ visit: Visit) throws -> Reply {

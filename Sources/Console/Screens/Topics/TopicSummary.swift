@@ -1,7 +1,7 @@
 // The figures at the head of a topic: how much there is, how fast it grows, and how long it stays.
 
-internal import Basics
-internal import Client
+import Basics
+import Client
 
 enum TopicSummary {
     static func html(_ topic: TopicInfo, _ person: Person) -> Html {

@@ -1,8 +1,8 @@
 // JoinGroup, SyncGroup, Heartbeat and LeaveGroup: the requests of members of classic groups to their coordinator.
 
-internal import Coordination
-internal import Groups
-internal import WireProtocol
+import Coordination
+import Groups
+import WireProtocol
 
 enum JoinGroupHandler {
     /// The first version that allows a null protocol name.

@@ -1,11 +1,11 @@
 // ConsumerGroupHeartbeat and ConsumerGroupDescribe: groups of the consumer protocol (KIP-848).
 
-internal import ClusterImage
-internal import Configuration
-internal import Groups
-internal import Metadata
-internal import Replicas
-internal import WireProtocol
+import ClusterImage
+import Configuration
+import Groups
+import Metadata
+import Replicas
+import WireProtocol
 
 extension Call {
     /// Whether the cluster has the feature and this node's configuration allows the protocol.

@@ -1,8 +1,8 @@
 // ListGroups and DescribeGroups: the coordinator of each group handles its part of the request.
 
-internal import Coordination
-internal import Groups
-internal import WireProtocol
+import Coordination
+import Groups
+import WireProtocol
 
 enum ListGroupsHandler {
     static func handle(_ request: ListGroupsRequest, _ call: Call) {

@@ -1,13 +1,13 @@
 // FindCoordinator: the broker that coordinates a group, the transactions of a producer, or the state of a share partition. The first request
 // of each kind creates the topic with the state of its coordinators.
 
-internal import Basics
-internal import ClusterImage
-internal import Environment
-internal import Metadata
-internal import Replicas
-internal import Shares
-internal import WireProtocol
+import Basics
+import ClusterImage
+import Environment
+import Metadata
+import Replicas
+import Shares
+import WireProtocol
 
 enum FindCoordinatorHandler {
     private enum KeyType: Int8 {

@@ -3,8 +3,8 @@
 //
 // A request may name any number of groups, but the response is limited in bytes. Groups beyond the limit get an error.
 
-internal import Basics
-internal import Environment
+import Basics
+import Environment
 package import WireProtocol
 
 /// Results for groups, which can arrive in any order. Owner: the call's loop.

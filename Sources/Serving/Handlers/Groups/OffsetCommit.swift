@@ -1,10 +1,10 @@
 // OffsetCommit and OffsetDelete: the coordinator of the group handles existing partitions; unknown ones get their errors here.
 
-internal import Basics
-internal import ClusterImage
-internal import Groups
-internal import Replicas
-internal import WireProtocol
+import Basics
+import ClusterImage
+import Groups
+import Replicas
+import WireProtocol
 
 enum OffsetCommitHandler {
     /// The first version that names topics by id.

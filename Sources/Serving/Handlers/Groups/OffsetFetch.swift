@@ -8,12 +8,12 @@
 // On NOT_COORDINATOR every client looks for the coordinator, but librdkafka repeats the request only if a partition has
 // UNSTABLE_OFFSET_COMMIT. So partitions have that error since version 9, which clients that check only partitions do not use.
 
-internal import Authorization
-internal import Basics
-internal import Coordination
-internal import Groups
-internal import Replicas
-internal import WireProtocol
+import Authorization
+import Basics
+import Coordination
+import Groups
+import Replicas
+import WireProtocol
 
 enum OffsetFetchHandler {
     private typealias RequestedGroup = OffsetFetchRequest.OffsetFetchRequestGroup

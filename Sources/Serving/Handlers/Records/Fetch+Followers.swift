@@ -1,12 +1,12 @@
 // What a leader does only for fetches of followers: it records their progress, and slows down throttled ones.
 
-internal import Basics
-internal import Environment
-internal import Log
-internal import Metadata
-internal import Replicas
-internal import Replication
-internal import WireProtocol
+import Basics
+import Environment
+import Log
+import Metadata
+import Replicas
+import Replication
+import WireProtocol
 
 extension FetchOperation {
     /// Records that `follower` has all records below the offsets that it fetches. Called once for each request, since a parked

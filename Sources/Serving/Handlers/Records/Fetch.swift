@@ -4,17 +4,17 @@
 // `FetchSessions` says which partitions a request reads, `FetchReader` reads them, and `Fetch+Followers` has what only fetches
 // of followers need.
 
-internal import Access
-internal import Authorization
-internal import Basics
-internal import ClusterImage
-internal import Environment
-internal import Log
-internal import Metadata
-internal import Monitoring
-internal import Replicas
-internal import Replication
-internal import WireProtocol
+import Access
+import Authorization
+import Basics
+import ClusterImage
+import Environment
+import Log
+import Metadata
+import Monitoring
+import Replicas
+import Replication
+import WireProtocol
 
 /// One Fetch request in flight. Owner: the loop of its connection.
 final class FetchOperation {

@@ -4,16 +4,16 @@
 // disk. Sizes follow KIP-74: partitions are read in order until the limits are reached, and the first one with data gives at least
 // one whole batch, even a larger one.
 
-internal import Basics
-internal import Bytes
-internal import ClusterImage
-internal import Configuration
-internal import Environment
-internal import Log
-internal import Metadata
-internal import Replicas
-internal import Replication
-internal import WireProtocol
+import Basics
+import Bytes
+import ClusterImage
+import Configuration
+import Environment
+import Log
+import Metadata
+import Replicas
+import Replication
+import WireProtocol
 
 /// What the response says of one partition, and what the broker needs to know about it.
 struct PartitionFetchResult: Sendable {

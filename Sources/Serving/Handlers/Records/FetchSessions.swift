@@ -5,10 +5,10 @@
 // FETCH_SESSION_ID_NOT_FOUND and opens a new one. When the table is full, a new session replaces the one that was unused for
 // longest, if that took longer than `evictionAge`; a follower's also replaces a consumer's. Else the client gets no session.
 
-internal import Basics
-internal import Environment
-internal import Replicas
-internal import WireProtocol
+import Basics
+import Environment
+import Replicas
+import WireProtocol
 
 /// What a client wants of one partition, and what the last response said about it.
 struct FetchSessionPartition {

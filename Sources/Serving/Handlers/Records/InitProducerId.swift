@@ -1,10 +1,10 @@
 // InitProducerId: an identity for an idempotent producer (KIP-98), or the next epoch for one with a transactional id.
 
-internal import Basics
-internal import ClusterImage
-internal import Metadata
-internal import Transactions
-internal import WireProtocol
+import Basics
+import ClusterImage
+import Metadata
+import Transactions
+import WireProtocol
 
 enum InitProducerIdHandler {
     /// Version 6 (KIP-939) is not stable yet.

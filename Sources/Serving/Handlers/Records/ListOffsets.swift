@@ -1,14 +1,14 @@
 // ListOffsets: the offsets of timestamps, and of special values such as the earliest and latest offset. A search by timestamp
 // reads old segments. The pool repeats it if some data is not in memory or is compressed, and does it alone for many partitions.
 
-internal import Basics
-internal import ClusterImage
-internal import Environment
-internal import Log
-internal import Metadata
-internal import Replicas
-internal import Replication
-internal import WireProtocol
+import Basics
+import ClusterImage
+import Environment
+import Log
+import Metadata
+import Replicas
+import Replication
+import WireProtocol
 
 enum ListOffsetsHandler {
     /// The most searches in logs that an event loop does for one request.

@@ -1,11 +1,11 @@
 // OffsetForLeaderEpoch (KIP-320): the end offset of an epoch in the leader's log. A consumer learns by it whether the log was
 // truncated below its position.
 
-internal import Basics
-internal import Log
-internal import Replicas
-internal import Replication
-internal import WireProtocol
+import Basics
+import Log
+import Replicas
+import Replication
+import WireProtocol
 
 enum OffsetForLeaderEpochHandler {
     static func handle(_ request: OffsetForLeaderEpochRequest, _ call: Call) {

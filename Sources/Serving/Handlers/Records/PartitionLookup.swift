@@ -2,8 +2,8 @@
 // partition, as Kafka's, and often the leader.
 
 package import Basics
-internal import ClusterImage
-internal import Metadata
+import ClusterImage
+import Metadata
 package import Replicas
 package import Replication
 package import WireProtocol

@@ -1,21 +1,21 @@
 // Produce: validates each record batch and queues it in the append lane of its partition. The response leaves when all
 // partitions of the request have a result, or when the client's timeout has passed.
 
-internal import Access
-internal import Authorization
-internal import Basics
-internal import Bytes
-internal import ClusterImage
-internal import Controller
-internal import Environment
-internal import Log
-internal import Metadata
-internal import Monitoring
-internal import Records
-internal import Replicas
-internal import Replication
-internal import Transactions
-internal import WireProtocol
+import Access
+import Authorization
+import Basics
+import Bytes
+import ClusterImage
+import Controller
+import Environment
+import Log
+import Metadata
+import Monitoring
+import Records
+import Replicas
+import Replication
+import Transactions
+import WireProtocol
 
 /// One Produce request in flight. Owner: the loop of its connection.
 final class ProduceOperation {
