@@ -67,7 +67,7 @@ package struct Api: Sendable {
         self.announcedMin = announcedMin ?? Request.versions.lowerBound
         traits = Traits(kind: kind, concurrency: beside ?? (kind == .node ? .anything : .nothing))
         bytesMax = (length ?? (kind == .node ? .long : .short)).bytesMax
-        elementsMax = key.listeners.contains(.broker) ? 200_000 : .max
+        elementsMax = key.listeners.contains(.broker) ? 400_000 : .max
         handle = { (reader, call) throws(DecodeError) in
             if let usualForm, usualForm(reader, call) { return }
             let request = try Request(checking: &reader, version: call.version)
