@@ -1,7 +1,7 @@
 // A dictionary whose copies share most of their memory.
 //
-// Each change of the metadata makes a new cluster image, while others still read the former one. A plain dictionary would copy all its
-// elements then. This one has them in parts, and a change copies one part.
+// Each change of the metadata makes a new cluster image, while others still read the former one, and so it is with each change of a
+// group. A plain dictionary would copy all its elements then. This one has them in parts, and a change copies one part.
 
 /// About as many parts as each part has elements. The elements have no order.
 package struct SharedDictionary<Key: Hashable & Sendable, Value: Sendable>: Sequence, Sendable {
@@ -14,8 +14,10 @@ package struct SharedDictionary<Key: Hashable & Sendable, Value: Sendable>: Sequ
     package init() {}
 
     package var isEmpty: Bool { count == 0 }
+    package var keys: some Sequence<Key> { parts.lazy.flatMap(\.keys) }
+    package var values: some Sequence<Value> { parts.lazy.flatMap(\.values) }
 
-    private func part(of key: Key) -> Int { key.hashValue & (parts.count - 1) }
+    private func part(of key: Key) -> Int { parts.count == 1 ? 0 : key.hashValue & (parts.count - 1) }
 
     package subscript(key: Key) -> Value? {
         get { parts[part(of: key)][key] }
@@ -54,6 +56,12 @@ package struct SharedDictionary<Key: Hashable & Sendable, Value: Sendable>: Sequ
     }
 
     package func makeIterator() -> FlattenSequence<[[Key: Value]]>.Iterator { parts.joined().makeIterator() }
+}
+
+extension SharedDictionary: ExpressibleByDictionaryLiteral {
+    package init(dictionaryLiteral elements: (Key, Value)...) {
+        for (key, value) in elements { self[key] = value }
+    }
 }
 
 extension SharedDictionary: Equatable where Value: Equatable {

@@ -36,7 +36,7 @@ LONG = {
 LONG_MAX, OTHER_MAX = 8 << 20, 1 << 20
 # They carry records or what members write, and have any length.
 UNLIMITED = {"Produce", "JoinGroup", "SyncGroup"}
-PARTS_MAX = 200_000
+PARTS_MAX = 400_000
 
 
 @contextlib.contextmanager
@@ -248,25 +248,55 @@ def test_a_share_group_looks_at_each_of_its_partitions_once(tmp_path):
         assert cost < SHARE_BOUND, cost
 
 
-@pytest.mark.parametrize("kind", ["consumer", "share"])
-def test_members_that_join_at_once_take_memory_for_each_and_not_for_each_pair(make_broker, kind):
-    broker = make_broker("group.share.max.size=1000")
-    subprocess.run([BINARY, "topic", "create", "jobs", "-p", "100", "-b", broker.address], check=True, capture_output=True)
-    peers = [Peer(broker.port) for _ in range(1500 if kind == "consumer" else 1000)]
-    until(lambda: peers[0].ask(10, 1, text("many") + b"\0")[4:6] == bytes(2) or None, 60)
-    before = broker.resident_kib("VmHWM")
+def join(kind, members):
+    """Sends the first heartbeats of all members, then reads their responses, until all are in the group. Each subscribes to one
+    topic, and has no partitions."""
+    left = list(members)
 
-    def join(members):
-        """Sends the heartbeats of all, then reads their responses. Those that did not join."""
-        for number, peer in members:
-            # It subscribes to one topic, and has no partitions.
-            head, topics = compact("many") + compact(f"member-{number}") + struct.pack(">i", 0), b"\2" + compact("jobs")
+    def attempt():
+        for number, peer in left:
+            head, topics = compact(kind) + compact(f"member-{number}") + struct.pack(">i", 0), b"\2" + compact("jobs")
             if kind == "consumer":
                 peer.send_flexible(68, 0, head + b"\0\0" + struct.pack(">i", 300_000) + topics + b"\0\1\0")
             else:
                 peer.send_flexible(76, 1, head + b"\0" + topics + b"\0")
-        return [member for member in members if member[1].answer()[5:7] != bytes(2)]
+        left[:] = [member for member in left if member[1].answer()[5:7] != bytes(2)]
+        return not left
 
-    left = list(enumerate(peers))
-    until(lambda: not left.__setitem__(slice(None), join(left)) and not left, 120)
+    until(lambda: members[0][1].ask(10, 1, text(kind) + b"\0")[4:6] == bytes(2) or None, 60)
+    until(attempt, 120)
+
+
+@pytest.mark.parametrize("kind, count", [("consumer", 1500), ("share", 1000)])
+def test_members_that_join_at_once_take_memory_for_each_and_not_for_each_pair(make_broker, kind, count):
+    broker = make_broker("group.share.max.size=1000")
+    subprocess.run([BINARY, "topic", "create", "jobs", "-p", "100", "-b", broker.address], check=True, capture_output=True)
+    members = [(number, Peer(broker.port)) for number in range(count)]
+    join(kind, members[:1])
+    before = broker.resident_kib("VmHWM")
+    join(kind, members[1:])
     assert broker.resident_kib("VmHWM") - before < 60 << 10
+
+
+def test_a_member_costs_little_more_in_a_large_group_than_in_a_small_one(tmp_path):
+    """Without the new assignment, which comes only now and then."""
+    settings = ["offsets.topic.num.partitions=1", "group.share.max.size=1000"]
+    for kind in ("consumer", "share"):
+        settings += [f"group.{kind}.{key}=600000" for key in (
+            "assignment.interval.ms", "max.assignment.interval.ms", "session.timeout.ms", "max.session.timeout.ms")]
+    with counted_broker(tmp_path / "data", ["topic", "create", "jobs", "-p", "100"], settings=settings) as broker:
+        peers = [Peer(broker.port) for _ in range(50)]
+
+        def growth(kind):
+            rounds = [list(enumerate(peers, start)) for start in range(0, 1000, len(peers))]
+
+            def cheapest(some):
+                return min(broker.of_loop(lambda members=members: join(kind, members)) for members in some)
+
+            few = cheapest(rounds[:4])
+            for members in rounds[4:-4]:
+                join(kind, members)
+            return cheapest(rounds[-4:]) / few
+
+        found = {kind: growth(kind) for kind in ("consumer", "share")}
+        assert max(found.values()) < 2, found

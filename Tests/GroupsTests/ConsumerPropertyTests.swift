@@ -230,7 +230,7 @@ private final class World {
             #expect(member.epoch >= max(epochs.members[id] ?? 0, 0))
             #expect(member.epoch <= group.epoch)
         }
-        epochs = (group.epoch, group.targetEpoch, group.members.mapValues(\.epoch))
+        epochs = (group.epoch, group.targetEpoch, Dictionary(uniqueKeysWithValues: group.members.map { ($0.key, $0.value.epoch) }))
     }
 
     private func checkCommits() {

@@ -9,7 +9,7 @@
 // assignment is the group epoch for which it was made. The member epoch is the epoch of the target assignment that the member has
 // reached. They begin at 1, with an empty target, as in Kafka since 4.3: 0 is the epoch of a member that joins.
 
-import Basics
+package import Basics
 import Coordination
 import WireProtocol
 
@@ -29,8 +29,9 @@ package struct ConsumerGroup: Sendable {
     package private(set) var targetEpoch: Int32 = 1
     /// When the target assignment was made; 0 if the next one need not wait for the assignment interval.
     package private(set) var targetTimestamp: Int64 = 0
-    package private(set) var members: [String: ConsumerGroupMember] = [:]
-    package private(set) var targets: [String: TopicAssignment] = [:]
+    /// In parts, since each change keeps the former group until its records are committed (`CommittedView`).
+    package private(set) var members: SharedDictionary<String, ConsumerGroupMember> = [:]
+    package private(set) var targets: SharedDictionary<String, TopicAssignment> = [:]
     package private(set) var patterns: [String: ResolvedPattern] = [:]
     /// Whether the log has a record of an old version that is to be deleted.
     private(set) var hasPartitionMetadata = false
@@ -41,7 +42,7 @@ package struct ConsumerGroup: Sendable {
 
     // Derived from the above.
     /// Member ids by instance id.
-    private(set) var staticMembers: [String: String] = [:]
+    private(set) var staticMembers: SharedDictionary<String, String> = [:]
     /// The member that owns each partition or has still to revoke it.
     private(set) var owners: [Uuid: [Int32: String]] = [:]
     /// For each topic the number of members that subscribe to it by name, and of expressions that match it.

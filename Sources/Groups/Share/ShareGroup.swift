@@ -17,8 +17,8 @@ package struct ShareGroup: Sendable {
     package private(set) var targetEpoch: Int32 = 1
     /// When the target assignment was made; 0 if the next one need not wait for the assignment interval.
     package private(set) var targetTimestamp: Int64 = 0
-    package private(set) var members: [String: ShareGroupMember] = [:]
-    package private(set) var targets: [String: TopicAssignment] = [:]
+    package private(set) var members: SharedDictionary<String, ShareGroupMember> = [:]
+    package private(set) var targets: SharedDictionary<String, TopicAssignment> = [:]
     private(set) var partitions = ShareGroupPartitions()
     package private(set) var isDeleted = false
     /// For each topic the number of members that subscribe to it. Derived from the members.
