@@ -32,7 +32,6 @@ let rooms: [String: [String]] = [
     "Patterns": ["CRe2"],
     "Groups": ["Coordination", "ClusterImage", "Patterns"],
     "Transactions": ["Coordination", "WireProtocol"],
-    "Shares": ["Coordination", "WireProtocol"],
     "Security": ["WireProtocol", "Environment", "COpenSsl", "CCurl"],
     "Channel": ["WireProtocol", "Environment"],
     "Telemetry": ["ClusterImage", "Records", "Patterns", "Environment"],
@@ -40,12 +39,16 @@ let rooms: [String: [String]] = [
     "Http": ["Reactor", "CLinux", "CEvent"],
     "Client": ["Access", "Channel", "Records"],
     "MartletClient": ["Client", "Reactor", "Security"],
-    "Metadata": ["Authorization", "Controller", "Quotas", "Raft", "Channel", "Log", "Security"],
+    "Peers": ["Channel", "ClusterImage"],
+    "Metadata": ["Authorization", "Controller", "Quotas", "Raft", "Peers", "Log", "Security"],
     "Replicas": ["Metadata", "Replication"],
     "Monitoring": ["Replicas", "Groups"],
-    "Serving": ["Monitoring", "Transactions", "Shares", "Telemetry"],
-    "Sharing": ["Serving"],
-    "Administration": ["Sharing"],
+    "Operations": ["Replicas"],
+    "Coordinators": ["Operations", "Groups", "Transactions"],
+    "Shares": ["Coordinators", "Monitoring"],
+    "Listeners": ["Monitoring"],
+    "Serving": ["Listeners", "Shares", "Telemetry"],
+    "Administration": ["Serving"],
     "Broker": ["Administration", "CPcre2"],
     "Console": ["Client", "Http", "Security", "Configuration"],
     "Admin": ["Broker", "Console"],
@@ -65,8 +68,8 @@ func dependencies(_ names: [String]) -> [Target.Dependency] {
 /// What no record passes on its way. `make run` does not optimize it, so that the first build takes half the time.
 let quickRooms: Set<String> = [
     "Access", "Admin", "Administration", "Authorization", "Broker", "Client", "ClusterImage", "Commands", "Configuration",
-    "Console", "Controller", "Coordination", "Groups", "Http", "MartletClient", "Metadata", "Monitoring", "Quotas", "Raft",
-    "Shares", "Sharing", "Telemetry", "Transactions", "martlet",
+    "Console", "Controller", "Coordination", "Coordinators", "Groups", "Http", "MartletClient", "Metadata", "Monitoring",
+    "Peers", "Quotas", "Raft", "Shares", "Telemetry", "Transactions", "martlet",
 ]
 let isQuick = Context.environment["MARTLET_QUICK"] != nil
 

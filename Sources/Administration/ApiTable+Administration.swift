@@ -3,12 +3,11 @@
 import Metadata
 import Monitoring
 package import Serving
-import Sharing
 import WireProtocol
 
 extension ApiTable {
     /// All APIs of a node.
-    package static let complete = ApiTable(adding: sharing + administration + ClientRequests.all.map { forClients($0) })
+    package static let complete = ApiTable(adding: administration + ClientRequests.all.map { forClients($0) })
 
     private static let administration: [Api] = [
         Api(DescribeClientQuotasRequest.self, DescribeClientQuotasHandler.handle),

@@ -5,6 +5,7 @@ import Authorization
 import Basics
 import Controller
 import Environment
+import Listeners
 import Metadata
 import Monitoring
 import Serving
@@ -18,7 +19,7 @@ enum ConnectionExplanation {
     static let prefix = "connection."
 
     static func explain(_ names: [String], _ call: Call, _ completion: @escaping ([String: Explanations.Result]) -> Void) {
-        each(call, { $0.openConnections }) { parts in
+        each(call, { $0.connections.descriptions }) { parts in
             let entries = parts.flatMap(\.self).sorted { $0.number < $1.number }.map { (prefix + "\($0.number)", $0.text) }
             let type = DescribeConfigsRequest.connectionsType
             completion(Dictionary(names.map { ($0, Explanations.result(type, $0, entries)) }) { first, _ in first })
@@ -84,7 +85,7 @@ enum ConnectionChanges {
             answer(.none)
             return true
         }
-        ConnectionExplanation.each(call, { $0.closeConnections(numbers) }) { counts in
+        ConnectionExplanation.each(call, { $0.connections.close(numbers) }) { counts in
             let isDone = counts.reduce(0, +) == numbers.count
             answer(isDone ? .none : .invalidRequest, isDone ? nil : "The connection has ended before.")
         }

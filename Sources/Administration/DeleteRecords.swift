@@ -9,6 +9,7 @@ import Controller
 import Environment
 import Log
 import Metadata
+import Operations
 import Replicas
 import Replication
 import Serving
@@ -71,18 +72,18 @@ final class DeleteRecordsOperation {
         _ requested: DeleteRecordsRequest.DeleteRecordsPartition, _ topic: TopicView?
     ) throws(PartitionError) -> (Partition, Offset) {
         guard let topic, topic.image.partitions[requested.partitionIndex] != nil else {
-            throw PartitionError(code: .unknownTopicOrPartition)
+            throw .unknownPartition
         }
-        guard !TopicName.isInternal(topic.name) else { throw PartitionError(code: .invalidTopicException) }
-        let replica = try call.shard.replica(requested.partitionIndex, of: topic)
-        guard replica.leader != nil else { throw PartitionError(code: .notLeaderOrFollower) }
+        guard !TopicName.isInternal(topic.name) else { throw .internalTopic }
+        let replica = try call.shard.context.replica(requested.partitionIndex, of: topic)
+        guard replica.leader != nil else { throw .notLeader }
         // A compacted topic promises the last value of every key, so its records may not be deleted by offset.
         guard !topic.configuration.isCompacted || topic.configuration.hasDeletePolicy else {
-            throw PartitionError(code: .policyViolation)
+            throw .compactedTopic
         }
         let end = replica.highWatermark
         let offset = requested.offset == DeleteRecordsOperation.highWatermarkOffset ? end : Offset(requested.offset)
-        guard offset >= .zero, offset <= end else { throw PartitionError(code: .offsetOutOfRange) }
+        guard offset >= .zero, offset <= end else { throw .offsetOutOfRange }
         return (replica, offset)
     }
 

@@ -2,6 +2,7 @@
 
 import Basics
 import Log
+import Operations
 import Replicas
 import Replication
 import Serving
@@ -27,7 +28,7 @@ enum DescribeProducersHandler {
     ) -> DescribeProducersResponse.PartitionResponse {
         var response = DescribeProducersResponse.PartitionResponse { $0.partitionIndex = index }
         do throws(PartitionError) {
-            response.activeProducers = try shard.replica(index, of: topic).log.producers.describe()
+            response.activeProducers = try shard.context.replica(index, of: topic).log.producers.describe()
         } catch {
             response.errorCode = error.code
             if topic == nil { response.errorMessage = "This server does not host this topic-partition." }

@@ -6,7 +6,6 @@ import Basics
 import Environment
 import Monitoring
 import Serving
-import Sharing
 import WireProtocol
 
 /// The explanations that a request has asked for.

@@ -12,6 +12,7 @@
 
 import Authorization
 import Basics
+import Coordinators
 import Groups
 import Serving
 import WireProtocol
@@ -27,7 +28,7 @@ enum GroupExplanations {
         } request: { index, add in
             let name = names[index]
             guard !name.isEmpty else { return add(failed(name, .invalidGroupId, nil)) }
-            call.explainGroup(name) { outcome in
+            call.askCoordinator(of: name, { $0.explain(name, $1, $2) }) { outcome in
                 switch outcome {
                 case .success(let explanation?): add(result(name, explanation))
                 case .success(nil): add(failed(name, .groupIdNotFound, "Group \(name) not found."))

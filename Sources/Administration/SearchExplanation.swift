@@ -13,6 +13,7 @@ import Bytes
 import Environment
 import Log
 import Metadata
+import Operations
 import Records
 import Replicas
 import Replication
@@ -84,7 +85,8 @@ private struct TextSearch: Sendable {
                 continue
             }
             let numbers = value.split(separator: ":").compactMap { Int64($0) }
-            guard numbers.count == 3, let number = Int32(exactly: numbers[0]), let replica = try? shard.replica(number, of: topic),
+            guard numbers.count == 3, let number = Int32(exactly: numbers[0]),
+                let replica = try? shard.context.replica(number, of: topic),
                 replica.leader != nil, numbersSeen.insert(number).inserted
             else { return nil }
             blocks.append(Block(number: number, replica: replica, start: Offset(numbers[1]), end: Offset(numbers[2])))

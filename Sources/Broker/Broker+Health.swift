@@ -5,6 +5,7 @@ import Basics
 import ClusterImage
 import Configuration
 import Environment
+import Listeners
 import Log
 import Metadata
 package import Monitoring
@@ -19,7 +20,7 @@ extension Broker {
     /// Calls `completion`, on any thread, with the reason why clients should not use this node now; nil if they can.
     package func checkReadiness(_ completion: @escaping @Sendable (String?) -> Void) {
         if node.isStopping { return completion("the node stops") }
-        guard server.isServing, let metadata = node.metadata else {
+        guard listeners.isServing, let metadata = node.metadata else {
             return completion("the node starts: it has opened its logs, and waits for the controller")
         }
         if let problem = registrationProblem ?? storageProblem { return completion(problem) }

@@ -2,17 +2,20 @@
 // clients. A stop during the start waits for its end (`Broker+Stop`).
 
 import Access
+import Administration
 import Authorization
 import Basics
 import ClusterImage
 package import Configuration
 import Controller
 package import Environment
+import Listeners
 package import Log
 package import Metadata
+import Peers
+import Records
 import Replicas
 import Security
-import Administration
 import Serving
 import WireProtocol
 
@@ -41,9 +44,11 @@ extension Broker {
             environment: environment, configuration: configuration, identity: opened.identity, logger: logger,
             access: NodeAccess(configuration, audit, clock: environment.clock), security: networks)
         let replicas = ReplicaService(node: node, local: opened.replicas, image: opened.metadata.controller.image)
-        let server = Server(node: node, replicas: replicas, apis: .complete, logins: try logins(node, replicas))
+        let listeners = Listeners(replicas)
+        let server = Server(replicas, listeners, apis: .complete, logins: try logins(node, replicas))
         let broker = Broker(
-            node: node, replicas: replicas, server: server, networks: networks, auditFile: auditFile, onHalt: onHalt)
+            node: node, replicas: replicas, listeners: listeners, server: server, networks: networks, auditFile: auditFile,
+            onHalt: onHalt)
         broker.watchFolders()
         let starting = Handover(opened.metadata)
         server.makeShards {
@@ -104,7 +109,7 @@ extension Broker {
             }
         }
         driver.start()
-        server.serve(clients: false)
+        listeners.serve(clients: false)
         // `stop` may have been called before there was a start to abort.
         abortStart()
     }
@@ -208,7 +213,7 @@ extension Broker {
     /// Begins to serve clients. `epoch` is the broker epoch, -1 on a node without a broker.
     private func startServing(_ epoch: Int64, _ completion: @escaping @Sendable (StartFailure?) -> Void) {
         node.withState { $0.brokerEpoch = epoch }
-        server.serve(clients: true)
+        listeners.serve(clients: true)
         reportOfflineFolders()
         logUnknownFeatures(image)
         logUnusedRules(image)
@@ -217,15 +222,25 @@ extension Broker {
         node.controllerLoop.post { completion(nil) }
     }
 
+    /// Closes idle connections, and returns memory to the system that clients have needed, and need no more.
+    private func freeUnused() {
+        listeners.closeIdle()
+        let returnFreedMemory = node.environment.returnFreedMemory
+        node.environment.pool.run {
+            CompressionType.freeUnneededContexts()
+            returnFreedMemory()
+        }
+    }
+
     private func startPeriodicTasks() {
-        let listeners = addresses.map(\.description).joined(separator: ",")
+        let open = addresses.map(\.description).joined(separator: ",")
         node.logger.info(
             "broker", "started",
-            [("node", "\(node.nodeId)"), ("cluster", node.identity.clusterId), ("listeners", listeners)])
+            [("node", "\(node.nodeId)"), ("cluster", node.identity.clusterId), ("listeners", open)])
         logWarnings()
         if !networks.encrypted.isEmpty { node.every(.seconds(86_400)) { self.logWarnings() } }
         replicas.start()
-        node.every(Server.idleCheckInterval) { self.server.closeIdle() }
+        node.every(Listeners.idleCheckInterval) { self.freeUnused() }
         node.metadata?.value.startElections(of: node)
         node.metadata?.value.startTokenExpiry(of: node)
     }

@@ -5,6 +5,7 @@ import Basics
 import Environment
 import Log
 package import Metadata
+import Peers
 import Raft
 import Replicas
 import Serving

@@ -5,6 +5,7 @@ package import Basics
 package import ClusterImage
 import Configuration
 package import Environment
+import Listeners
 package import Log
 import Metadata
 package import Replicas
@@ -17,6 +18,7 @@ import Synchronization
 package final class Broker: Sendable {
     let node: NodeContext
     let replicas: ReplicaService
+    let listeners: Listeners
     let server: Server
     let networks: ListenerNetworks
     private let auditFile: AuditFile?
@@ -40,13 +42,15 @@ package final class Broker: Sendable {
     }
 
     init(
-        node: NodeContext, replicas: ReplicaService, server: Server, networks: ListenerNetworks, auditFile: AuditFile?,
+        node: NodeContext, replicas: ReplicaService, listeners: Listeners, server: Server, networks: ListenerNetworks,
+        auditFile: AuditFile?,
         onHalt: @escaping @Sendable (StartFailure) -> Void
     ) {
         self.networks = networks
         self.auditFile = auditFile
         self.node = node
         self.replicas = replicas
+        self.listeners = listeners
         self.server = server
         self.onHalt = onHalt
     }

@@ -3,6 +3,7 @@
 
 import Configuration
 import Environment
+import Listeners
 import Metadata
 import Serving
 

@@ -31,19 +31,6 @@ package struct Moment: Hashable, Sendable {
     }
 }
 
-/// Identifies a request until its response is sent. Tokens are ordered like the requests.
-@usableFromInline
-package struct ReplyToken: Hashable, Comparable, Sendable {
-    @usableFromInline
-    package var number: UInt64
-
-    @inlinable
-    package init(_ number: UInt64) { self.number = number }
-
-    @inlinable
-    package static func < (left: ReplyToken, right: ReplyToken) -> Bool { left.number < right.number }
-}
-
 /// A record of a coordinator's topic.
 @usableFromInline
 package protocol CoordinatorRecord: Sendable {
@@ -87,22 +74,7 @@ package struct TransactionEnding: Hashable, Sendable {
 
 /// The result of a decision. The responses are sent when its records, and all records before them, are committed.
 @usableFromInline
-package struct CoordinatorResult<Record: Sendable, Reply: Sendable>: Sendable {
-    /// The response to one request.
-    @usableFromInline
-    package struct AddressedReply: Sendable {
-        @usableFromInline
-        package var token: ReplyToken
-        @usableFromInline
-        package var reply: Reply
-
-        @inlinable
-        package init(token: ReplyToken, reply: Reply) {
-            self.token = token
-            self.reply = reply
-        }
-    }
-
+package struct CoordinatorResult<Record: Sendable>: Sendable {
     /// The records to append, in order. They are already replayed.
     @usableFromInline
     package var records: [Record] = []
@@ -123,9 +95,14 @@ package struct CoordinatorResult<Record: Sendable, Reply: Sendable>: Sendable {
     package init() {}
 
     /// Adds the response to the request `token`.
-    @inlinable
-    package mutating func answer(_ token: ReplyToken, _ reply: Reply) {
-        replies.append(AddressedReply(token: token, reply: reply))
+    package mutating func answer<Reply>(_ token: ReplyToken<Reply>, _ reply: Reply) { replies.append(AddressedReply(token, reply)) }
+
+    /// The response to the request `token`; nil if the decision has none.
+    package func reply<Reply>(to token: ReplyToken<Reply>) -> Reply? { replies.last { $0.request == token.request }?.value() }
+
+    /// Gives the request `token` another response than that of an earlier step of the decision.
+    package mutating func replaceReply<Reply>(to token: ReplyToken<Reply>, by reply: Reply) {
+        if let index = replies.lastIndex(where: { $0.request == token.request }) { replies[index] = AddressedReply(token, reply) }
     }
 
     /// Ends a part: the records so far may be written without those that follow.
@@ -139,7 +116,6 @@ package struct CoordinatorResult<Record: Sendable, Reply: Sendable>: Sendable {
 @usableFromInline
 package protocol CoordinatorCore: Sendable {
     associatedtype Record: CoordinatorRecord
-    associatedtype Reply: Sendable
     /// What the node has to do for the coordinator, beside its log.
     associatedtype Effect: Sendable = Never
 
@@ -152,11 +128,11 @@ package protocol CoordinatorCore: Sendable {
     /// `record` was replayed from the log, where it has this offset.
     mutating func loaded(_ record: Record, at offset: Offset)
     /// All records of the log are replayed. Starts the timeouts.
-    mutating func loaded(_ moment: Moment) -> CoordinatorResult<Record, Reply>
+    mutating func loaded(_ moment: Moment) -> CoordinatorResult<Record>
     /// When `tick` is next to be called; nil if never.
     var nextDeadline: Instant? { get }
     /// Handles all timeouts until now.
-    mutating func tick(_ moment: Moment) -> CoordinatorResult<Record, Reply>
+    mutating func tick(_ moment: Moment) -> CoordinatorResult<Record>
     /// The records of the last decision are in the batch `number`, or in earlier ones.
     mutating func recorded(in number: UInt64)
     /// The batch `number` is committed, and begins at `offset`. Called before `committed(upTo:)`.
@@ -164,7 +140,7 @@ package protocol CoordinatorCore: Sendable {
     /// All batches up to `number` are committed.
     mutating func committed(upTo number: UInt64)
     /// The client of the request has disconnected, or the node stops: no response is needed.
-    mutating func cancelReply(_ token: ReplyToken)
+    mutating func cancelReply(_ request: RequestNumber)
     /// Returns what the node has to do since the last call. It must rest on committed records only.
     mutating func takeEffects() -> [Effect]
     /// The core makes no more decisions, and revokes its heartbeat leases.

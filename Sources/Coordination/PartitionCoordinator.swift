@@ -42,9 +42,6 @@ package struct CoordinatorBatch: Sendable {
 @usableFromInline
 package struct PartitionCoordinator<Core: CoordinatorCore>: Sendable {
     @usableFromInline
-    package typealias AddressedReply = CoordinatorResult<Core.Record, Core.Reply>.AddressedReply
-
-    @usableFromInline
     struct PendingReply: Sendable {
         /// The batch that must be committed before.
         @usableFromInline var number: UInt64
@@ -84,7 +81,7 @@ package struct PartitionCoordinator<Core: CoordinatorCore>: Sendable {
     var pendingReplies: [PendingReply] = []
     /// Requests without a response.
     @usableFromInline
-    var waiting: Set<ReplyToken> = []
+    var waiting: Set<RequestNumber> = []
 
     /// A coordinator that has yet to read its log.
     @inlinable
@@ -126,18 +123,18 @@ package struct PartitionCoordinator<Core: CoordinatorCore>: Sendable {
     /// Lets the core decide a request. Returns the responses to send at once; they may be for other requests, too.
     @inlinable
     package mutating func request(
-        _ token: ReplyToken, _ moment: Moment, _ decide: (inout Core) -> CoordinatorResult<Core.Record, Core.Reply>
+        _ request: RequestNumber, _ moment: Moment, _ decide: (inout Core) -> CoordinatorResult<Core.Record>
     ) -> [AddressedReply] {
         precondition(isActive, "the log is read before the first request")
-        let isNew = waiting.insert(token).inserted
-        precondition(isNew, "each request has its own token")
+        let isNew = waiting.insert(request).inserted
+        precondition(isNew, "each request has its own number")
         return process(decide(&core), moment)
     }
 
     /// Lets the core make a decision without a request.
     @inlinable
     package mutating func step(
-        _ moment: Moment, _ decide: (inout Core) -> CoordinatorResult<Core.Record, Core.Reply>
+        _ moment: Moment, _ decide: (inout Core) -> CoordinatorResult<Core.Record>
     ) -> [AddressedReply] {
         guard isActive else { return [] }
         return process(decide(&core), moment)
@@ -179,24 +176,24 @@ package struct PartitionCoordinator<Core: CoordinatorCore>: Sendable {
         return process(core.tick(moment), moment)
     }
 
-    /// The request `token` needs no response any more.
+    /// The request `request` needs no response any more.
     @inlinable
-    package mutating func cancelReply(_ token: ReplyToken) {
-        guard waiting.remove(token) != nil else { return }
-        core.cancelReply(token)
-        pendingReplies.removeAll { $0.reply.token == token }
+    package mutating func cancelReply(_ request: RequestNumber) {
+        guard waiting.remove(request) != nil else { return }
+        core.cancelReply(request)
+        pendingReplies.removeAll { $0.reply.request == request }
     }
 
     @inlinable
-    mutating func process(_ result: CoordinatorResult<Core.Record, Core.Reply>, _ moment: Moment) -> [AddressedReply] {
+    mutating func process(_ result: CoordinatorResult<Core.Record>, _ moment: Moment) -> [AddressedReply] {
         add(result)
         // The last batch with records: a decision depends on no later one.
         let number = open.isEmpty ? openNumber - 1 : openNumber
         var free: [AddressedReply] = []
-        for reply in result.replies where waiting.contains(reply.token) {
-            assert(!pendingReplies.contains { $0.reply.token == reply.token }, "a request gets one response")
+        for reply in result.replies where waiting.contains(reply.request) {
+            assert(!pendingReplies.contains { $0.reply.request == reply.request }, "a request gets one response")
             if result.isImmediate || number <= committed {
-                waiting.remove(reply.token)
+                waiting.remove(reply.request)
                 free.append(reply)
             } else {
                 pendingReplies.append(PendingReply(number: number, since: moment.now, reply: reply))
@@ -207,7 +204,7 @@ package struct PartitionCoordinator<Core: CoordinatorCore>: Sendable {
 
     /// Adds the records of a decision to the open batch, part by part.
     @inlinable
-    mutating func add(_ result: CoordinatorResult<Core.Record, Core.Reply>) {
+    mutating func add(_ result: CoordinatorResult<Core.Record>) {
         guard result.kind == .plain else { return addBatch(of: result) }
         guard !result.records.isEmpty else { return }
         var first = 0
@@ -221,7 +218,7 @@ package struct PartitionCoordinator<Core: CoordinatorCore>: Sendable {
 
     /// Adds the records of a transaction, or a marker, as one batch.
     @inlinable
-    mutating func addBatch(of result: CoordinatorResult<Core.Record, Core.Reply>) {
+    mutating func addBatch(of result: CoordinatorResult<Core.Record>) {
         if !open.isEmpty { closeBatch() }
         ready.append(CoordinatorBatch(number: openNumber, records: result.records.map(\.plain), kind: result.kind))
         core.recorded(in: openNumber)
@@ -287,27 +284,27 @@ package struct PartitionCoordinator<Core: CoordinatorCore>: Sendable {
         let free = pendingReplies.prefix(count).map(\.reply)
         pendingReplies.removeFirst(count)
         for reply in free {
-            let isFirst = waiting.remove(reply.token) != nil
+            let isFirst = waiting.remove(reply.request) != nil
             precondition(isFirst, "a request gets one response")
         }
         return free
     }
 
-    /// Drops the responses that have waited for their batch since `limit` or longer, and returns their tokens. The records may
+    /// Drops the responses that have waited for their batch since `limit` or longer, and returns their requests. The records may
     /// still be committed.
     @inlinable
-    package mutating func removeOverdue(waitingSince limit: Instant) -> [ReplyToken] {
+    package mutating func removeOverdue(waitingSince limit: Instant) -> [RequestNumber] {
         let count = pendingReplies.prefix { $0.since <= limit }.count
         guard count > 0 else { return [] }
-        let tokens = pendingReplies.prefix(count).map(\.reply.token)
+        let requests = pendingReplies.prefix(count).map(\.reply.request)
         pendingReplies.removeFirst(count)
-        for token in tokens { waiting.remove(token) }
-        return tokens
+        for request in requests { waiting.remove(request) }
+        return requests
     }
 
     /// Ends the coordinator. Returns the requests without a response, in their order.
     @inlinable
-    package mutating func abandon() -> [ReplyToken] {
+    package mutating func abandon() -> [RequestNumber] {
         isActive = false
         core.abandoned()
         // Each of these requests gets an error now, and nothing later.

@@ -8,7 +8,7 @@ package import WireProtocol
 extension GroupCoordinator {
     /// Decides a ListGroups request. The case of states and types does not matter.
     package mutating func listGroups(
-        _ request: ListGroupsRequest, _ token: ReplyToken, _ moment: Moment
+        _ request: ListGroupsRequest, _ token: ReplyToken<ListGroupsResponse>, _ moment: Moment
     ) -> GroupResult {
         let states = Set(request.statesFilter.map { $0.lowercased() })
         let types = Set(request.typesFilter.map { $0.lowercased() })
@@ -21,7 +21,7 @@ extension GroupCoordinator {
         }
         var result = GroupResult()
         result.isImmediate = true
-        result.answer(token, .listGroups(response))
+        result.answer(token, response)
         return result
     }
 
@@ -42,7 +42,7 @@ extension GroupCoordinator {
 
     /// Decides the part of a DescribeGroups request for one group, which must be classic.
     package mutating func describeGroup(
-        _ groupId: String, _ client: GroupClient, _ token: ReplyToken, _ moment: Moment
+        _ groupId: String, _ client: GroupClient, _ token: ReplyToken<DescribeGroupsResponse.DescribedGroup>, _ moment: Moment
     ) -> GroupResult {
         var result = GroupResult()
         result.isImmediate = true
@@ -63,25 +63,23 @@ extension GroupCoordinator {
                 }
             }
         }
-        result.answer(token, .describeGroup(described))
+        result.answer(token, described)
         return result
     }
 
     /// Decides the part of a DeleteGroups request for one group. For a share group with states the reply has their partitions,
     /// and the caller asks again when these are deleted.
-    package mutating func deleteGroup(_ groupId: String, _ token: ReplyToken, _ moment: Moment) -> GroupResult {
+    package mutating func deleteGroup(_ groupId: String, _ token: ReplyToken<GroupDeletion>, _ moment: Moment) -> GroupResult {
         if let group = share[groupId], group.isEmpty, !group.partitions.isEmpty {
             return beginShareDeletion(groupId, nil, token, moment)
         }
         var result = GroupResult()
-        var deleted = DeleteGroupsResponse.DeletableGroupResult()
-        deleted.groupId = groupId
         if let isEmpty = classic[groupId]?.isEmpty ?? consumer[groupId]?.isEmpty ?? share[groupId]?.isEmpty {
-            if isEmpty { remove(groupId, &result, moment) } else { deleted.errorCode = .nonEmptyGroup }
+            if isEmpty { remove(groupId, &result, moment) }
+            result.answer(token, .finished(isEmpty ? .none : .nonEmptyGroup))
         } else {
-            deleted.errorCode = .groupIdNotFound
+            result.answer(token, .finished(.groupIdNotFound))
         }
-        result.answer(token, .deleteGroup(deleted))
         return result
     }
 

@@ -11,13 +11,13 @@ extension GroupCoordinator {
 
     /// Decides a JoinGroup request. The first one creates the group.
     package mutating func joinGroup(
-        _ request: JoinGroupRequest, _ client: GroupClient, _ token: ReplyToken, _ moment: Moment
+        _ request: JoinGroupRequest, _ client: GroupClient, _ token: ReplyToken<JoinGroupResponse>, _ moment: Moment
     ) -> GroupResult {
         var result = GroupResult()
         let groupId = request.groupId
         func reject(_ code: ErrorCode) -> GroupResult {
             var result = GroupResult()
-            result.answer(token, .joinGroup(.error(request.memberId, code)))
+            result.answer(token, .error(request.memberId, code))
             return result
         }
         guard !groupId.isEmpty else { return reject(.invalidGroupId) }
@@ -59,7 +59,7 @@ extension GroupCoordinator {
 
     /// Decides a SyncGroup request.
     package mutating func syncGroup(
-        _ request: SyncGroupRequest, _ token: ReplyToken, _ moment: Moment
+        _ request: SyncGroupRequest, _ token: ReplyToken<SyncGroupResponse>, _ moment: Moment
     ) -> GroupResult {
         var result = GroupResult()
         if consumer[request.groupId] != nil {
@@ -70,7 +70,7 @@ extension GroupCoordinator {
         }
         guard !request.groupId.isEmpty, classic[request.groupId] != nil else {
             let code: ErrorCode = request.groupId.isEmpty ? .invalidGroupId : .unknownMemberId
-            result.answer(token, .syncGroup(SyncGroupResponse { $0.errorCode = code }))
+            result.answer(token, SyncGroupResponse { $0.errorCode = code })
             return result
         }
         let context = context(moment)
@@ -87,7 +87,7 @@ extension GroupCoordinator {
 
     /// Decides a Heartbeat request.
     package mutating func heartbeat(
-        _ request: HeartbeatRequest, _ token: ReplyToken, _ moment: Moment
+        _ request: HeartbeatRequest, _ token: ReplyToken<HeartbeatResponse>, _ moment: Moment
     ) -> GroupResult {
         var result = GroupResult()
         var code: ErrorCode = request.groupId.isEmpty ? .invalidGroupId : .unknownMemberId
@@ -103,13 +103,13 @@ extension GroupCoordinator {
             }
             result.records.isEmpty ? updateDeadline(request.groupId) : handleGroupChange(request.groupId)
         }
-        result.answer(token, .heartbeat(HeartbeatResponse { $0.errorCode = code }))
+        result.answer(token, HeartbeatResponse { $0.errorCode = code })
         return result
     }
 
     /// Decides a LeaveGroup request for one or several members.
     package mutating func leaveGroup(
-        _ request: LeaveGroupRequest, _ client: GroupClient, _ token: ReplyToken, _ moment: Moment
+        _ request: LeaveGroupRequest, _ client: GroupClient, _ token: ReplyToken<LeaveGroupResponse>, _ moment: Moment
     ) -> GroupResult {
         var result = GroupResult()
         let identities =
@@ -141,7 +141,7 @@ extension GroupCoordinator {
             response.members = []
         }
         handleGroupChange(request.groupId)
-        result.answer(token, .leaveGroup(response))
+        result.answer(token, response)
         return result
     }
 }

@@ -20,14 +20,15 @@ extension GroupCoordinator {
     /// Decides an OffsetCommit or TxnOffsetCommit request. The caller has checked that its topics and partitions exist. With
     /// `transaction` the offsets count when that is committed.
     package mutating func commitOffsets(
-        _ request: OffsetCommitRequest, in transaction: OffsetTransaction? = nil, _ client: GroupClient, _ token: ReplyToken,
+        _ request: OffsetCommitRequest, in transaction: OffsetTransaction? = nil, _ client: GroupClient,
+        _ token: ReplyToken<OffsetCommitResponse>,
         _ moment: Moment
     ) -> GroupResult {
         var result = GroupResult()
         let permission = permission(for: request, isTransactional: transaction != nil, client, moment)
         let (response, records) = offsets(in: request, moment)
         if let code = commitError(permission, of: records, in: request) {
-            result.answer(token, .offsetCommit(.error(request, code)))
+            result.answer(token, .error(request, code))
             return result
         }
         updateDeadline(request.groupId)
@@ -39,7 +40,7 @@ extension GroupCoordinator {
         if request.generationIdOrMemberEpoch < 0, request.memberId.isEmpty {
             recordOffsets(request.groupId, "stored", request.topics.map(\.partitions.count), by: client, moment)
         }
-        result.answer(token, .offsetCommit(response))
+        result.answer(token, response)
         return result
     }
 

@@ -41,7 +41,8 @@ extension GroupCoordinator {
 
     /// Decides a ConsumerGroupHeartbeat request. The first one creates the group.
     package mutating func consumerGroupHeartbeat(
-        _ request: ConsumerGroupHeartbeatRequest, _ client: GroupClient, _ token: ReplyToken, _ moment: Moment
+        _ request: ConsumerGroupHeartbeatRequest, _ client: GroupClient, _ token: ReplyToken<ConsumerGroupHeartbeatResponse>,
+        _ moment: Moment
     ) -> GroupResult {
         var result = GroupResult()
         let groupId = request.groupId
@@ -62,25 +63,25 @@ extension GroupCoordinator {
 
     /// Creates a consumer group with this member, unless the request is rejected.
     private mutating func begin(
-        _ request: ConsumerGroupHeartbeatRequest, _ client: GroupClient, _ token: ReplyToken, _ context: GroupContext,
+        _ request: ConsumerGroupHeartbeatRequest, _ client: GroupClient, _ token: ReplyToken<ConsumerGroupHeartbeatResponse>,
+        _ context: GroupContext,
         _ result: inout GroupResult
     ) {
         let groupId = request.groupId
         if let error = ConsumerGroup.requestError(for: request, version: client.version, context.settings) {
-            return result.answer(token, .consumerGroupHeartbeat(error.heartbeatResponse))
+            return result.answer(token, error.heartbeatResponse)
         }
         guard share[groupId] == nil else {
             return result.answer(
                 token,
-                .consumerGroupHeartbeat(
-                    GroupError(.groupIdNotFound, "Group \(groupId) is not a consumer group.").heartbeatResponse))
+                GroupError(.groupIdNotFound, "Group \(groupId) is not a consumer group.").heartbeatResponse)
         }
         guard request.memberEpoch == 0, hasRoom || classic[groupId] != nil else {
             let response = ConsumerGroupHeartbeatResponse {
                 $0.errorCode = request.memberEpoch == 0 ? .coordinatorNotAvailable : .groupIdNotFound
                 $0.errorMessage = request.memberEpoch == 0 ? nil : "Consumer group \(groupId) not found."
             }
-            return result.answer(token, .consumerGroupHeartbeat(response))
+            return result.answer(token, response)
         }
         var group = ConsumerGroup(id: groupId)
         group.history = history(groupId)
@@ -97,7 +98,8 @@ extension GroupCoordinator {
     // MARK: Conversion
 
     private mutating func upgrade(
-        _ group: ClassicGroup, _ request: ConsumerGroupHeartbeatRequest, _ client: GroupClient, _ token: ReplyToken,
+        _ group: ClassicGroup, _ request: ConsumerGroupHeartbeatRequest, _ client: GroupClient,
+        _ token: ReplyToken<ConsumerGroupHeartbeatResponse>,
         _ context: GroupContext, _ result: inout GroupResult
     ) {
         let upgraded = ConsumerGroup.upgrading(
@@ -136,7 +138,7 @@ extension GroupCoordinator {
 
     /// Decides the part of a ConsumerGroupDescribe request for one group. The description has the committed state only.
     package mutating func describeConsumerGroup(
-        _ groupId: String, _ token: ReplyToken, _ moment: Moment
+        _ groupId: String, _ token: ReplyToken<ConsumerGroupDescribeResponse.DescribedGroup>, _ moment: Moment
     ) -> GroupResult {
         var result = GroupResult()
         result.isImmediate = true
@@ -152,7 +154,7 @@ extension GroupCoordinator {
             described.errorCode = .groupIdNotFound
             described.errorMessage = "Group \(groupId) not found."
         }
-        result.answer(token, .consumerGroupDescribe(described))
+        result.answer(token, described)
         return result
     }
 }
@@ -175,9 +177,9 @@ extension ClassicGroup {
     /// Responds to all waiting requests with `code`, since the group ends.
     mutating func failWaiting(_ code: ErrorCode, _ result: inout GroupResult) {
         for member in sortedMembers {
-            if let joining = member.joining { result.answer(joining.token, .joinGroup(.error(member.id, code))) }
+            if let joining = member.joining { result.answer(joining.token, .error(member.id, code)) }
             if let syncing = member.syncing {
-                result.answer(syncing, .syncGroup(SyncGroupResponse { $0.errorCode = code }))
+                result.answer(syncing, SyncGroupResponse { $0.errorCode = code })
             }
             update(member.id) {
                 $0.joining = nil

@@ -5,38 +5,54 @@ import Basics
 package import Coordination
 package import WireProtocol
 
+/// The response to a heartbeat.
+package struct Leased<Response: Sendable>: Sendable {
+    package var response: Response
+    /// Set if the connection may repeat the response.
+    package var lease: HeartbeatLease?
+}
+
 extension GroupCoordinator {
     /// Decides a Heartbeat request, and grants a lease if possible.
     package mutating func leasedHeartbeat(
-        _ request: HeartbeatRequest, _ token: ReplyToken, _ moment: Moment
+        _ request: HeartbeatRequest, _ token: ReplyToken<Leased<HeartbeatResponse>>, _ moment: Moment
     ) -> GroupResult {
-        var result = heartbeat(request, token, moment)
-        if classic[request.groupId]?.state == .stable {
-            grantLease(request.groupId, request.memberId, .distantFuture, &result, moment)
-        }
+        let plain = ReplyToken<HeartbeatResponse>(token.request)
+        var result = heartbeat(request, plain, moment)
+        guard let response = result.reply(to: plain) else { return result }
+        let mayRepeat = !response.errorCode.isError && classic[request.groupId]?.state == .stable
+        let lease = mayRepeat ? grantLease(request.groupId, request.memberId, .distantFuture, result, moment) : nil
+        result.replaceReply(to: token, by: Leased(response: response, lease: lease))
         return result
     }
 
     /// Decides a ConsumerGroupHeartbeat request, and grants a lease if possible.
     package mutating func leasedHeartbeat(
-        _ request: ConsumerGroupHeartbeatRequest, _ client: GroupClient, _ token: ReplyToken, _ moment: Moment
+        _ request: ConsumerGroupHeartbeatRequest, _ client: GroupClient,
+        _ token: ReplyToken<Leased<ConsumerGroupHeartbeatResponse>>, _ moment: Moment
     ) -> GroupResult {
-        var result = consumerGroupHeartbeat(request, client, token, moment)
+        let plain = ReplyToken<ConsumerGroupHeartbeatResponse>(token.request)
+        var result = consumerGroupHeartbeat(request, client, plain, moment)
+        guard let response = result.reply(to: plain) else { return result }
+        var reply = Leased(response: response)
+        let mayRepeat = !response.errorCode.isError && response.assignment == nil && response.memberEpoch > 0
         // The lease ends when the group next checks its topics.
-        if let group = consumer[request.groupId], group.hasNoPendingWork, let limit = group.refreshAt {
-            grantLease(request.groupId, request.memberId, limit, &result, moment)
+        if mayRepeat, let group = consumer[request.groupId], group.hasNoPendingWork, let limit = group.refreshAt {
+            reply.lease = grantLease(request.groupId, request.memberId, limit, result, moment)
         }
+        result.replaceReply(to: token, by: reply)
         return result
     }
 
+    /// Returns nil if the heartbeat has done more than to get its response.
     private mutating func grantLease(
-        _ groupId: String, _ memberId: String, _ limit: Instant, _ result: inout GroupResult, _ moment: Moment
-    ) {
-        guard result.records.isEmpty, result.replies.count == 1, result.replies[0].reply.mayBeRepeated else { return }
+        _ groupId: String, _ memberId: String, _ limit: Instant, _ result: GroupResult, _ moment: Moment
+    ) -> HeartbeatLease? {
+        guard result.records.isEmpty, result.replies.count == 1 else { return nil }
         let lease = HeartbeatLease(heardAt: moment.now, limit: limit)
         // A lease that the member had on another connection ends.
         _ = leases[groupId, default: [:]].updateValue(lease, forKey: memberId)?.end()
-        result.replies[0].reply = .leased(result.replies[0].reply, lease)
+        return lease
     }
 
     /// Ends all leases of a group that has changed, or that has a timeout.
@@ -71,18 +87,6 @@ extension GroupCoordinator {
     package mutating func abandoned() {
         for lease in leases.values.flatMap(\.values) { _ = lease.end() }
         leases = [:]
-    }
-}
-
-extension GroupReply {
-    /// Whether the response to a heartbeat has neither an error nor a new assignment.
-    fileprivate var mayBeRepeated: Bool {
-        switch self {
-        case .heartbeat(let response): !response.errorCode.isError
-        case .consumerGroupHeartbeat(let response):
-            !response.errorCode.isError && response.assignment == nil && response.memberEpoch > 0
-        default: false
-        }
     }
 }
 

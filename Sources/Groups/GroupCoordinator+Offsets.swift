@@ -13,7 +13,8 @@ extension GroupCoordinator {
     /// offset gets UNSTABLE_OFFSET_COMMIT (KIP-447), and the response waits for uncommitted offset records. Without it the
     /// response has the committed offsets, and is sent at once.
     package mutating func fetchOffsets(
-        _ asked: OffsetFetchRequest.OffsetFetchRequestGroup, requiresStable: Bool, _ token: ReplyToken,
+        _ asked: OffsetFetchRequest.OffsetFetchRequestGroup, requiresStable: Bool,
+        _ token: ReplyToken<OffsetFetchResponse.OffsetFetchResponseGroup>,
         _ moment: Moment
     ) -> GroupResult {
         var result = GroupResult()
@@ -23,7 +24,7 @@ extension GroupCoordinator {
         if case .consumer(let group) = group, let code = group.validateFetch(asked.memberId, epoch: asked.memberEpoch) {
             response.errorCode = code
             result.isImmediate = !requiresStable
-            result.answer(token, .offsetFetch(response))
+            result.answer(token, response)
             return result
         }
         result.isImmediate = !requiresStable || isStable(asked)
@@ -49,7 +50,7 @@ extension GroupCoordinator {
             }
         }
         assert(!requiresStable || !result.isImmediate || hasOnlyCommitted(response), "a response has only committed offsets")
-        result.answer(token, .offsetFetch(response))
+        result.answer(token, response)
         return result
     }
 
@@ -88,13 +89,13 @@ extension GroupCoordinator {
 
     /// Decides an OffsetDelete request (KIP-496). The caller has checked that its topics and partitions exist.
     package mutating func deleteOffsets(
-        _ request: OffsetDeleteRequest, _ client: GroupClient, _ token: ReplyToken, _ moment: Moment
+        _ request: OffsetDeleteRequest, _ client: GroupClient, _ token: ReplyToken<OffsetDeleteResponse>, _ moment: Moment
     ) -> GroupResult {
         var result = GroupResult()
         var response = OffsetDeleteResponse()
         response.errorCode = deletionError(for: request)
         guard response.errorCode == .none else {
-            result.answer(token, .offsetDelete(response))
+            result.answer(token, response)
             return result
         }
         for topic in request.topics {
@@ -120,7 +121,7 @@ extension GroupCoordinator {
             response.topics.append(done)
         }
         recordOffsets(request.groupId, "deleted", request.topics.map(\.partitions.count), by: client, moment)
-        result.answer(token, .offsetDelete(response))
+        result.answer(token, response)
         return result
     }
 

@@ -28,7 +28,7 @@ extension GroupCoordinator {
 
     /// Returns the recent events of a group, and the time since the last heartbeat of each member. The response includes
     /// uncommitted changes and does not wait, since people ask for it when a group is stuck.
-    package mutating func explain(_ groupId: String, _ token: ReplyToken, _ moment: Moment) -> GroupResult {
+    package mutating func explain(_ groupId: String, _ token: ReplyToken<GroupExplanation?>, _ moment: Moment) -> GroupResult {
         recordLeasedHeartbeats(of: groupId)
         let context = context(moment).forGroup(groupId)
         var result = GroupResult()
@@ -36,7 +36,7 @@ extension GroupCoordinator {
         var explanation =
             classic[groupId]?.explained(context) ?? consumer[groupId]?.explained(context) ?? share[groupId]?.explained(context)
         explanation?.progress = progress(of: groupId, moment)
-        result.answer(token, .explanation(explanation))
+        result.answer(token, explanation)
         return result
     }
 

@@ -37,7 +37,7 @@ extension GroupCoordinator {
     /// Decides a ShareGroupHeartbeat request. The first one creates the group. The reply may ask for an initialization, whose
     /// result `endShareInitialization` handles.
     package mutating func shareGroupHeartbeat(
-        _ request: ShareGroupHeartbeatRequest, _ client: GroupClient, _ token: ReplyToken, _ moment: Moment
+        _ request: ShareGroupHeartbeatRequest, _ client: GroupClient, _ token: ReplyToken<ShareHeartbeatReply>, _ moment: Moment
     ) -> GroupResult {
         var result = GroupResult()
         do throws(GroupError) {
@@ -55,13 +55,13 @@ extension GroupCoordinator {
             }
             let (response, initialization) = try group.heartbeat(request, client, context(moment), &result)
             if result.records.count > count { view.keep(groupId, known.map { .share($0.withoutTimers) } ?? .missing) }
-            result.answer(token, .shareGroupHeartbeat(response, initialization))
+            result.answer(token, ShareHeartbeatReply(response: response, initialization: initialization))
         } catch {
             let response = ShareGroupHeartbeatResponse {
                 $0.errorCode = error.code
                 $0.errorMessage = error.message
             }
-            result.answer(token, .shareGroupHeartbeat(response, nil))
+            result.answer(token, ShareHeartbeatReply(response: response))
         }
         return result
     }
@@ -105,7 +105,9 @@ extension GroupCoordinator {
     // MARK: Description
 
     /// Decides the part of a ShareGroupDescribe request for one group. The description has the committed state only.
-    package mutating func describeShareGroup(_ groupId: String, _ token: ReplyToken, _ moment: Moment) -> GroupResult {
+    package mutating func describeShareGroup(
+        _ groupId: String, _ token: ReplyToken<ShareGroupDescribeResponse.DescribedGroup>, _ moment: Moment
+    ) -> GroupResult {
         var result = GroupResult()
         result.isImmediate = true
         var described = ShareGroupDescribeResponse.DescribedGroup()
@@ -120,15 +122,15 @@ extension GroupCoordinator {
             described.errorCode = .groupIdNotFound
             described.errorMessage = "Group \(groupId) is not a share group."
         }
-        result.answer(token, .shareGroupDescribe(described))
+        result.answer(token, described)
         return result
     }
 
     /// Returns the partitions of a share group that have a state. There are none of another group.
-    package func sharePartitions(of groupId: String, _ token: ReplyToken) -> GroupResult {
+    package func sharePartitions(of groupId: String, _ token: ReplyToken<[Uuid: [Int32]]>) -> GroupResult {
         var result = GroupResult()
         result.isImmediate = true
-        result.answer(token, .sharePartitions((share[groupId]?.partitions.initialized ?? [:]).mapValues { $0.partitions.sorted() }))
+        result.answer(token, (share[groupId]?.partitions.initialized ?? [:]).mapValues { $0.partitions.sorted() })
         return result
     }
 
@@ -137,7 +139,8 @@ extension GroupCoordinator {
     /// Handles the end of an initialization: the partitions `done` have a state. `former` is the highest epoch of a state that
     /// was there before and refused to begin anew.
     package mutating func endShareInitialization(
-        _ initialization: ShareInitialization, done: [Uuid: Set<Int32>], former: Int32?, _ token: ReplyToken, _ moment: Moment
+        _ initialization: ShareInitialization, done: [Uuid: Set<Int32>], former: Int32?, _ token: ReplyToken<ShareChange>,
+        _ moment: Moment
     ) -> GroupResult {
         var result = GroupResult()
         let context = context(moment)
@@ -146,19 +149,19 @@ extension GroupCoordinator {
             if let former { group.raiseEpoch(above: former, &result) }
             isKnown = group.endInitialization(initialization, done: done, context, &result)
         }
-        result.answer(token, .shareChange(isKnown ? .none : .coordinatorLoadInProgress, nil))
+        result.answer(token, ShareChange(code: isKnown ? .none : .coordinatorLoadInProgress))
         return result
     }
 
     /// Sets where a share group without members begins. Creates the group if there is none. The caller has checked the
     /// partitions.
     package mutating func alterShareOffsets(
-        _ groupId: String, _ starts: [Uuid: [Int32: Int64?]], _ token: ReplyToken, _ moment: Moment
+        _ groupId: String, _ starts: [Uuid: [Int32: Int64?]], _ token: ReplyToken<ShareChange>, _ moment: Moment
     ) -> GroupResult {
         var result = GroupResult()
         guard let code = shareChangeError(groupId, mayBeNew: true, moment) else {
             if starts.isEmpty {
-                result.answer(token, .shareChange(.none, nil))
+                result.answer(token, ShareChange(code: .none))
                 return result
             }
             if share[groupId] == nil {
@@ -168,36 +171,36 @@ extension GroupCoordinator {
             let context = context(moment)
             var initialization: ShareInitialization?
             changeShare(groupId, &result) { initialization = $0.alter(starts, context, &$1) }
-            result.answer(token, .shareChange(.none, initialization))
+            result.answer(token, ShareChange(code: .none, initialization: initialization))
             return result
         }
-        result.answer(token, .shareChange(code, nil))
+        result.answer(token, ShareChange(code: code))
         return result
     }
 
     /// Begins to delete the states of `topics`, or of all topics, of a group without members. The reply has the partitions.
     package mutating func beginShareDeletion(
-        _ groupId: String, _ topics: Set<Uuid>?, _ token: ReplyToken, _ moment: Moment
+        _ groupId: String, _ topics: Set<Uuid>?, _ token: ReplyToken<GroupDeletion>, _ moment: Moment
     ) -> GroupResult {
         var result = GroupResult()
         if let code = shareChangeError(groupId, mayBeNew: false, moment) {
-            result.answer(token, .shareDeletion(code, [:]))
+            result.answer(token, .finished(code))
             return result
         }
         let context = context(moment)
         var gone: [Uuid: Set<Int32>] = [:]
         changeShare(groupId, &result) { gone = $0.beginDeletion(of: topics, context, &$1) }
-        result.answer(token, .shareDeletion(.none, gone))
+        result.answer(token, .needsDeletionOfStates(gone))
         return result
     }
 
     /// Handles the end of a deletion. Of `topics`, those in `done` have no states any more.
     package mutating func endShareDeletion(
-        _ groupId: String, _ topics: Set<Uuid>, done: Set<Uuid>, _ token: ReplyToken, _ moment: Moment
+        _ groupId: String, _ topics: Set<Uuid>, done: Set<Uuid>, _ token: ReplyToken<ShareChange>, _ moment: Moment
     ) -> GroupResult {
         var result = GroupResult()
         changeShare(groupId, &result) { $0.endDeletion(of: topics, done: done, &$1) }
-        result.answer(token, .shareChange(.none, nil))
+        result.answer(token, ShareChange(code: .none))
         return result
     }
 
@@ -214,4 +217,28 @@ extension GroupCoordinator {
     mutating func removeEmptyShareGroup(_ groupId: String, _ result: inout GroupResult) {
         changeShare(groupId, &result) { if $0.isEmpty { $0.delete(&$1) } }
     }
+}
+
+package struct ShareHeartbeatReply: Sendable {
+    package var response: ShareGroupHeartbeatResponse
+    /// States that the share coordinator has to begin when the response has left.
+    package var initialization: ShareInitialization?
+}
+
+/// The result of a change of a share group.
+package struct ShareChange: Equatable, Sendable {
+    package var code: ErrorCode
+    /// States that the share coordinator has to begin.
+    package var initialization: ShareInitialization?
+
+    package init(code: ErrorCode, initialization: ShareInitialization? = nil) {
+        (self.code, self.initialization) = (code, initialization)
+    }
+}
+
+/// The result of a deletion of a group, or of topics of a share group.
+package enum GroupDeletion: Equatable, Sendable {
+    case finished(ErrorCode)
+    /// The share coordinator has to delete the states of these partitions first.
+    case needsDeletionOfStates([Uuid: Set<Int32>])
 }

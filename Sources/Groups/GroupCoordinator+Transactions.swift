@@ -19,7 +19,7 @@ package struct OffsetTransaction: Hashable, Sendable {
 
 extension GroupCoordinator {
     /// Ends a transaction in this partition: its offsets count from now on, or never.
-    package mutating func endTransaction(_ ending: TransactionEnding, _ token: ReplyToken, _ moment: Moment) -> GroupResult {
+    package mutating func endTransaction(_ ending: TransactionEnding, _ token: ReplyToken<Void>, _ moment: Moment) -> GroupResult {
         var result = GroupResult()
         result.kind = .marker(ending)
         if ending.isCommitted {
@@ -28,7 +28,7 @@ extension GroupCoordinator {
             }
         }
         endTransaction(of: ending.producerId, isCommitted: ending.isCommitted, moment)
-        result.answer(token, .transactionEnded)
+        result.answer(token, ())
         return result
     }
 }

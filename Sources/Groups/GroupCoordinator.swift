@@ -159,7 +159,7 @@ package struct GroupCoordinator: CoordinatorCore {
     }
 
     /// As in Kafka, a member whose client has disconnected stays in the rebalance until its session timeout.
-    package mutating func cancelReply(_ token: ReplyToken) {}
+    package mutating func cancelReply(_ request: RequestNumber) {}
 
     // MARK: Cluster
 

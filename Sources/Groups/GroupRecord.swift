@@ -2,7 +2,7 @@
 //
 // A record without a value is a tombstone. Records of other coordinators in the same topic (streams groups) are skipped.
 
-package import Basics
+import Basics
 package import Bytes
 package import Coordination
 package import Records
@@ -127,34 +127,4 @@ extension OffsetCommitValue {
     }
 }
 
-package typealias GroupResult = CoordinatorResult<GroupRecord, GroupReply>
-
-/// The responses of the group coordinator, by API.
-package enum GroupReply: Sendable, Equatable {
-    case joinGroup(JoinGroupResponse)
-    case syncGroup(SyncGroupResponse)
-    case heartbeat(HeartbeatResponse)
-    /// The response to a heartbeat of either protocol, with a lease for the connection.
-    indirect case leased(GroupReply, HeartbeatLease)
-    case leaveGroup(LeaveGroupResponse)
-    case offsetCommit(OffsetCommitResponse)
-    case transactionEnded
-    case offsetFetch(OffsetFetchResponse.OffsetFetchResponseGroup)
-    case offsetDelete(OffsetDeleteResponse)
-    case listGroups(ListGroupsResponse)
-    case describeGroup(DescribeGroupsResponse.DescribedGroup)
-    case deleteGroup(DeleteGroupsResponse.DeletableGroupResult)
-    case consumerGroupHeartbeat(ConsumerGroupHeartbeatResponse)
-    /// Nil if there is no such group.
-    case explanation(GroupExplanation?)
-    case consumerGroupDescribe(ConsumerGroupDescribeResponse.DescribedGroup)
-    /// The share coordinator has to begin states when the response has left.
-    case shareGroupHeartbeat(ShareGroupHeartbeatResponse, ShareInitialization?)
-    case shareGroupDescribe(ShareGroupDescribeResponse.DescribedGroup)
-    /// The partitions of a share group that have a state.
-    case sharePartitions([Uuid: [Int32]])
-    /// The result of a change of a share group, with what the share coordinator has to begin.
-    case shareChange(ErrorCode, ShareInitialization?)
-    /// The result of a deletion, with the partitions whose states the share coordinator has to delete.
-    case shareDeletion(ErrorCode, [Uuid: Set<Int32>])
-}
+package typealias GroupResult = CoordinatorResult<GroupRecord>

@@ -4,6 +4,7 @@ package import Basics
 import Channel
 import Configuration
 package import Environment
+import Peers
 package import Raft
 import WireProtocol
 

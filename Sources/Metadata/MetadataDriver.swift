@@ -16,6 +16,7 @@ package import Configuration
 import Controller
 package import Environment
 package import Log
+package import Peers
 import Quotas
 package import Raft
 import Records

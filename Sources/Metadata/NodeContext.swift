@@ -7,8 +7,9 @@ package import ClusterImage
 package import Configuration
 package import Environment
 package import Log
-package import WireProtocol
+package import Peers
 import Synchronization
+package import WireProtocol
 
 /// Any thread may call.
 package final class NodeContext: Sendable {
@@ -57,6 +58,13 @@ package final class NodeContext: Sendable {
     /// The network on which `listener` listens, and by which other nodes are reached on their listener of this name.
     package func network(of listener: String) -> any Network {
         security?.networks[listener] ?? environment.network
+    }
+
+    /// Returns connections to the other brokers for `loop`.
+    package func makePeers(on loop: any EventLoop, clientId: String, image: @escaping () -> ClusterImage) -> BrokerPeers {
+        let listener = configuration.interBrokerListener
+        return BrokerPeers(
+            of: nodeId, on: loop, listener: listener, network: network(of: listener), clientId: clientId, image: image)
     }
 
     package var nodeId: NodeId { identity.nodeId }

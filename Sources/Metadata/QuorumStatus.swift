@@ -5,6 +5,7 @@ package import Channel
 import ClusterImage
 import Environment
 import Log
+import Peers
 package import Raft
 
 package struct QuorumStatus: Sendable {

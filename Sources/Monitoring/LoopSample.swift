@@ -12,7 +12,7 @@ package struct LoopCounters: Sendable {
     /// Connections that waited to be read or closed, since they came too fast.
     package var delayedConnections = 0
     /// Connections that were closed at once, by the limit that they exceeded.
-    package private(set) var refusedConnections: [String: Int] = [:]
+    package var refusedConnections: [String: Int] = [:]
     /// Requests after which the client was muted, and for how long, by API.
     package private(set) var throttled: [ApiKey: (count: Int, time: Duration)] = [:]
     package var times = RequestTimes()
@@ -37,8 +37,6 @@ package struct LoopCounters: Sendable {
     }
 
     package mutating func count(_ login: LoginKind) { logins[login, default: 0] += 1 }
-
-    package mutating func countRefusedConnection(beyond limit: String) { refusedConnections[limit, default: 0] += 1 }
 
     package mutating func countSessionEnd(at listener: String) { sessionsEnded[listener, default: 0] += 1 }
 

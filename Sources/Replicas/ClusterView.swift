@@ -5,7 +5,6 @@ package import Basics
 package import ClusterImage
 package import Configuration
 package import Replication
-package import WireProtocol
 
 /// A topic with its configuration and the replicas on this node.
 package final class TopicView: Sendable {
@@ -23,10 +22,11 @@ package final class TopicView: Sendable {
     package var name: String { image.name }
     package var id: Uuid { image.id }
 
-    /// Returns the error for a partition without a replica in service on this node: its log has failed, or it is on other
-    /// brokers.
-    package func missingReplicaError(of index: Int32, at node: NodeId) -> ErrorCode {
-        image.partitions[index]?.replicas.contains(node) ?? false ? .kafkaStorageError : .notLeaderOrFollower
+    /// Returns the replica of a partition on `node`, which is this node. There is none in service if its log has failed.
+    package func replica(_ index: Int32, at node: NodeId) throws(PartitionError) -> Partition {
+        guard let partition = image.partitions[index] else { throw .unknownPartition }
+        guard let replica = replicas[index] else { throw partition.replicas.contains(node) ? .storage : .notLeader }
+        return replica
     }
 }
 

@@ -7,6 +7,7 @@ import ClusterImage
 import Environment
 import Log
 import Metadata
+import Peers
 import Replication
 import WireProtocol
 
@@ -14,19 +15,17 @@ final class IncompleteLeaders {
     /// Time to wait for brokers that are down and may have the records.
     private static let waitTimeout: Duration = .seconds(300)
     private static let requestTimeout: Duration = .seconds(5)
-    /// Replica id for which any replica responds, not only the leader.
-    private static let anyReplica: Int32 = -2
 
     private typealias Waiting = (partition: Partition, missing: MissingRecords)
 
     private let service: ReplicaService
     private let loop: any EventLoop
     private let controllerClient: ControllerClient
-    private let peers: NodePeers
+    private let peers: BrokerPeers
     private var since: [TopicPartition: Instant] = [:]
     private var isChecking = false
 
-    init(service: ReplicaService, loop: any EventLoop, controllerClient: ControllerClient, peers: NodePeers) {
+    init(service: ReplicaService, loop: any EventLoop, controllerClient: ControllerClient, peers: BrokerPeers) {
         self.service = service
         self.loop = loop
         self.controllerClient = controllerClient
@@ -55,12 +54,12 @@ final class IncompleteLeaders {
         }
         var reached: [NodeId: [TopicPartition: LogReach]] = [:]
         var remaining = requests.count
-        guard remaining > 0 else { return decide(waiting, reached) }
+        guard remaining > 0 else { return finishCheck(waiting, reached) }
         for (id, entries) in requests.sorted(by: { $0.key < $1.key }) {
             requestEndOffsets(id, entries) { found in
                 reached[id] = found
                 remaining -= 1
-                if remaining == 0 { self.decide(waiting, reached) }
+                if remaining == 0 { self.finishCheck(waiting, reached) }
             }
         }
     }
@@ -72,39 +71,12 @@ final class IncompleteLeaders {
 
     private func requestEndOffsets(_ id: NodeId, _ entries: [Waiting], _ completion: @escaping ([TopicPartition: LogReach]) -> Void)
     {
-        guard let endpoint = service.interBrokerEndpoint(of: id) else { return loop.runNext { completion([:]) } }
-        let request = ListOffsetsRequest {
-            $0.replicaId = IncompleteLeaders.anyReplica
-            for (topic, entries) in Dictionary(grouping: entries, by: { $0.partition.id.topic }).sorted(by: { $0.key < $1.key }) {
-                $0.topics.append(
-                    ListOffsetsRequest.ListOffsetsTopic {
-                        $0.name = topic
-                        $0.partitions = entries.map { entry in
-                            ListOffsetsRequest.ListOffsetsPartition {
-                                $0.partitionIndex = entry.partition.id.partition
-                                $0.currentLeaderEpoch = -1
-                                $0.timestamp = -1
-                            }
-                        }
-                    })
-            }
-        }
-        peers.send(
-            request, to: SocketAddress(host: endpoint.host, port: endpoint.port), .replicas,
-            timeout: IncompleteLeaders.requestTimeout
-        ) { result in
-            var reached: [TopicPartition: LogReach] = [:]
-            for topic in (try? result.get())?.topics ?? [] {
-                for partition in topic.partitions where !partition.errorCode.isError && partition.offset >= 0 {
-                    reached[TopicPartition(topic.name, partition.partitionIndex)] = LogReach(
-                        epoch: LeaderEpoch(partition.leaderEpoch), end: Offset(partition.offset))
-                }
-            }
-            completion(reached)
+        peers.find(.end, of: entries.map(\.partition.id), at: id, ofAnyReplica: true, timeout: IncompleteLeaders.requestTimeout) {
+            completion($0.compactMapValues { found in found.offset.map { LogReach(epoch: found.epoch, end: $0) } })
         }
     }
 
-    private func decide(_ waiting: [Waiting], _ reached: [NodeId: [TopicPartition: LogReach]]) {
+    private func finishCheck(_ waiting: [Waiting], _ reached: [NodeId: [TopicPartition: LogReach]]) {
         isChecking = false
         let image = service.image
         for (partition, missing) in waiting {

@@ -10,6 +10,7 @@ import Configuration
 import Environment
 import Log
 package import Metadata
+package import Peers
 import Replication
 import Synchronization
 
@@ -37,6 +38,7 @@ package final class ReplicaService: Sendable {
         var incompleteLeaders: Confined<IncompleteLeaders>?
         /// Moves replicas between log directories.
         var moves: Confined<FolderMoves>?
+        var peers: Confined<BrokerPeers>?
     }
 
     /// An image that waits until the earlier one is applied.
@@ -66,11 +68,14 @@ package final class ReplicaService: Sendable {
     package func connect(_ controller: ControllerClient) {
         let loop = node.controllerLoop
         let alterPartitionSender = Confined(AlterPartitionSender(controllerClient: controller, loop: loop, service: self), to: loop)
-        let incomplete = IncompleteLeaders(service: self, loop: loop, controllerClient: controller, peers: controller.peers)
+        let peers = node.makePeers(on: loop, clientId: "node-\(node.nodeId)") { [unowned self] in image }
+        let incomplete = IncompleteLeaders(service: self, loop: loop, controllerClient: controller, peers: peers)
         let (incompleteLeaders, moves) = (
             Confined(incomplete, to: loop), Confined(FolderMoves(service: self, loop: loop), to: loop)
         )
+        let confinedPeers = Confined(peers, to: loop)
         state.withLock { state in
+            state.peers = confinedPeers
             state.alterPartitionSender = alterPartitionSender
             state.incompleteLeaders = incompleteLeaders
             state.moves = moves
@@ -98,8 +103,14 @@ package final class ReplicaService: Sendable {
         for replica in local.all() { replica.partition.log.expireProducers(at: now, after: limit) }
     }
 
-    /// Sends no further requests to the controller. Inside its loop.
-    package func close() { state.withLock { $0.alterPartitionSender }?.value.close() }
+    /// Connections to the other brokers for background work, in the controller's loop; nil before `connect`.
+    package var peers: Confined<BrokerPeers>? { state.withLock { $0.peers } }
+
+    /// Sends no further requests to other nodes. Inside the controller's loop.
+    package func close() {
+        state.withLock { $0.alterPartitionSender }?.value.close()
+        peers?.value.close()
+    }
 
     // MARK: Configuration
 
@@ -176,7 +187,7 @@ package final class ReplicaService: Sendable {
     }
 
     /// Returns the inter-broker endpoint of `id`; nil if it is not registered or has none.
-    package func interBrokerEndpoint(of id: NodeId) -> BrokerImage.Endpoint? {
+    func interBrokerEndpoint(of id: NodeId) -> BrokerImage.Endpoint? {
         image.brokers[id]?.endpoint(node.configuration.interBrokerListener)
     }
 }

@@ -7,7 +7,7 @@ package import WireProtocol
 
 /// An API with the versions that this broker serves.
 package struct Api: Sendable {
-    /// Which requests of a connection a request may be in flight together with (`RequestQueue`).
+    /// Which requests of a connection a request may be in flight together with (`KafkaSession`).
     package enum Concurrency: Sendable {
         case nothing
         case sameApi

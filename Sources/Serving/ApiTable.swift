@@ -3,8 +3,10 @@
 
 import Authorization
 import Bytes
+import Coordinators
 import Metadata
 import Monitoring
+import Shares
 package import WireProtocol
 
 package struct ApiTable: Sendable {
@@ -14,7 +16,7 @@ package struct ApiTable: Sendable {
     /// Apart from the rows, which have references to count.
     private let traitsByNumber: [Api.Traits]
 
-    /// The APIs of clients' records, groups and transactions, those between nodes, and `others`.
+    /// The APIs of clients' records, groups, share groups and transactions, those between nodes, and `others`.
     package init(adding others: [Api]) {
         all = (ApiTable.own + others).sorted { $0.key.rawValue < $1.key.rawValue }
         var table: [Api?] = []
@@ -70,12 +72,12 @@ package struct ApiTable: Sendable {
         // A producer sends the next batches before it has the response to the last ones.
         Api(
             ProduceRequest.self, kind: .produce, beside: .sameApi, length: .any, announcedMin: 0,
-            usualForm: ProduceOperation.startSingle, ProduceOperation.start),
+            usualForm: ProduceHandler.handleSingle, ProduceHandler.handle),
         Api(FetchRequest.self, kind: .fetch, beside: .sameApi, length: .long) { request, call in
             if call.context.origin.kind == .controller {
                 QuorumHandler.handle(request, call)
             } else {
-                FetchOperation.start(request, call)
+                FetchHandler.handle(request, call)
             }
         },
         Api(VoteRequest.self, kind: .node, QuorumHandler.handle),
@@ -109,14 +111,35 @@ package struct ApiTable: Sendable {
         Api(AddOffsetsToTxnRequest.self, AddOffsetsHandler.handle),
         Api(EndTxnRequest.self, EndTransactionHandler.handle),
         Api(TxnOffsetCommitRequest.self, kind: .commit, length: .long, TransactionalOffsetsHandler.handle),
-        Api(WriteTxnMarkersRequest.self, kind: .node, WriteMarkersHandler.handle),
+        Api(WriteTxnMarkersRequest.self, kind: .node) { request, call in
+            call.waitsForOthers()
+            call.shard.transactions.markerWriter.write(request) { call.answer($0) }
+        },
         Api(ListTransactionsRequest.self, ListTransactionsHandler.handle),
         Api(DescribeTransactionsRequest.self, DescribeTransactionsHandler.handle),
         Api(OffsetForLeaderEpochRequest.self, kind: .metadata, length: .long, OffsetForLeaderEpochHandler.handle),
         Api(ConsumerGroupHeartbeatRequest.self, kind: .group, beside: .membership, ConsumerGroupHeartbeatHandler.handle),
         Api(ConsumerGroupDescribeRequest.self, ConsumerGroupDescribeHandler.handle),
         Api(AlterPartitionRequest.self, kind: .node, ControllerHandler.handle),
+        Api(DeleteGroupsRequest.self, DeleteGroupsHandler.handle),
+        Api(ShareFetchRequest.self, kind: .fetch, length: .long, ShareFetchHandler.handle),
+        Api(ShareAcknowledgeRequest.self, kind: .commit, length: .long, ShareAcknowledgeHandler.handle),
+        Api(ShareGroupHeartbeatRequest.self, kind: .group, ShareGroupHeartbeatHandler.handle),
+        Api(ShareGroupDescribeRequest.self, ShareGroupDescribeHandler.handle),
+        Api(DescribeShareGroupOffsetsRequest.self, DescribeShareOffsetsHandler.handle),
+        Api(AlterShareGroupOffsetsRequest.self, AlterShareOffsetsHandler.handle),
+        Api(DeleteShareGroupOffsetsRequest.self, DeleteShareOffsetsHandler.handle),
+        Api(InitializeShareGroupStateRequest.self, kind: .node, askStateCoordinators),
+        Api(ReadShareGroupStateRequest.self, kind: .node, askStateCoordinators),
+        Api(WriteShareGroupStateRequest.self, kind: .node, askStateCoordinators),
+        Api(DeleteShareGroupStateRequest.self, kind: .node, askStateCoordinators),
+        Api(ReadShareGroupStateSummaryRequest.self, kind: .node, askStateCoordinators),
     ]
+
+    private static func askStateCoordinators(_ request: some ShareStateRequest, _ call: Call) {
+        call.waitsForOthers()
+        call.shard.shares.coordinators.ask(request) { call.answer($0) }
+    }
 }
 
 extension Call {

@@ -3,10 +3,14 @@
 package import Authorization
 package import Basics
 import Bytes
+import ClusterImage
 package import Environment
 import Groups
+import Listeners
 import Metadata
 import Monitoring
+package import Operations
+import Replicas
 import Security
 package import WireProtocol
 
@@ -49,12 +53,12 @@ package final class Origin: Sendable {
 /// A request without a response yet. Owner: the loop of its connection.
 ///
 /// `answer`, `answerNothing` or `fail` completes the call; only the first of these calls has an effect.
-package final class Call {
+package final class Call: Caller {
     package let context: RequestContext
     package let shard: Shard
     /// Bytes of the request's frame, which count against the limits until the call is complete.
     let frameCount: Int
-    private let connection: Connection
+    private let session: KafkaSession
     /// Number of the request on its connection.
     let slot: UInt64
     /// What the times of the request count for.
@@ -77,7 +81,7 @@ package final class Call {
     private var onWake: ((WakeReason) -> Void)?
 
     init(
-        context: RequestContext, shard: Shard, connection: Connection, slot: UInt64, frameCount: Int, arrivedAt: Instant,
+        context: RequestContext, shard: Shard, session: KafkaSession, slot: UInt64, frameCount: Int, arrivedAt: Instant,
         startedAt: Instant
     ) {
         self.arrivedAt = arrivedAt
@@ -87,23 +91,35 @@ package final class Call {
         concurrency = traits.concurrency
         self.context = context
         self.shard = shard
-        self.connection = connection
+        self.session = session
         self.slot = slot
         self.frameCount = frameCount
     }
 
     package var version: Int16 { context.version }
-    var postDelay: Duration { connection.postDelay }
+    var postDelay: Duration { session.postDelay }
     /// Where the client has logged in; nil if its listener has no logins.
-    var loginGate: LoginGate? { connection.transport as? LoginGate }
+    var loginGate: LoginGate? { session.transport as? LoginGate }
     package var loop: any EventLoop { shard.loop }
     /// What the client has said of itself on this connection.
     package var software: ClientSoftware {
-        get { connection.software ?? ClientSoftware(clientId: context.clientId ?? "", name: "", version: "") }
-        set { connection.software = newValue }
+        get { session.software ?? ClientSoftware(clientId: context.clientId ?? "", name: "", version: "") }
+        set { session.software = newValue }
     }
     /// What the client may do; nil on a node without an authorizer.
-    package var access: ClientAccess? { connection.access(for: context) }
+    package var access: ClientAccess? { session.access(for: context) }
+
+    /// Returns the endpoints of leaders that a response names, on the listener that the client uses (KIP-951).
+    func endpoints<Endpoint: CurrentLeaderEndpoint>(of leaders: [Int32]) -> [Endpoint] {
+        Set(leaders).sorted().compactMap { id in
+            guard let leader = shard.view.image.brokers[NodeId(id)], let endpoint = leader.endpoint(context.listener) else {
+                return nil
+            }
+            return Endpoint {
+                ($0.nodeId, $0.host, $0.port, $0.rack) = (id, endpoint.host, Int32(clamping: endpoint.port), leader.rack)
+            }
+        }
+    }
 
     /// Sends `response` when all earlier requests of the connection have their responses.
     package func answer(_ response: some ResponseMessage) { answer(response, version: context.version) }
@@ -111,19 +127,19 @@ package final class Call {
     /// Sends `response` in another version than the request has. Only ApiVersions does so.
     func answer(_ response: some ResponseMessage, version: Int16) {
         guard complete() else { return }
-        if response.throttleTimeMs <= 0, !isTimed { return connection.complete(self, with: frame(response, version: version)) }
+        if response.throttleTimeMs <= 0, !isTimed { return session.complete(self, with: frame(response, version: version)) }
         let delay = max(.milliseconds(Int64(response.throttleTimeMs)), isTimed ? recordTime(stopWork()) : .zero)
-        guard delay > .zero else { return connection.complete(self, with: frame(response, version: version)) }
+        guard delay > .zero else { return session.complete(self, with: frame(response, version: version)) }
         var response = response
         response.throttleTimeMs = Int32(clamping: delay.wholeMilliseconds)
-        connection.complete(self, with: frame(response, version: version))
+        session.complete(self, with: frame(response, version: version))
         mute(for: delay)
     }
 
     /// Sends `response`, and closes the connection when all its responses have left.
     func answerLast(_ response: some ResponseMessage) {
         answer(response)
-        connection.drain()
+        session.connection.drain()
     }
 
     private func frame(_ response: some ResponseMessage, version: Int16) -> [Outgoing] {
@@ -133,13 +149,13 @@ package final class Call {
     }
 
     /// Sends the response to a heartbeat. The connection repeats it for equal heartbeats as long as `lease` is valid.
-    func answer(_ response: some ResponseMessage, repeatedBy lease: HeartbeatLease) {
+    func answer(_ response: some ResponseMessage, repeatedBy lease: HeartbeatLease?) {
         // A quota counts the time of each heartbeat.
-        guard !isTimed else { return answer(response) }
+        guard let lease, !isTimed else { return answer(response) }
         guard complete() else { return }
         let frame = frame(response, version: context.version)
-        connection.cacheHeartbeatResponse(lease, frame, of: self)
-        connection.complete(self, with: frame)
+        session.cacheHeartbeatResponse(lease, frame, of: self)
+        session.complete(self, with: frame)
     }
 
     private func completed<Response: ResponseMessage>(_ response: Response) -> Response {
@@ -156,39 +172,39 @@ package final class Call {
     func answerNothing() {
         guard !closesWithoutResponse else { return fail("the client may not write to a topic, and has asked for no response") }
         guard complete() else { return }
-        connection.complete(self, with: [])
+        session.complete(self, with: [])
     }
 
     /// Closes the connection, as Kafka does when no response can express the error.
     package func fail(_ reason: String) {
         guard complete() else { return }
         recordTimes()
-        connection.close(reason)
+        session.connection.close(reason)
     }
 
     /// Mutes the connection for `delay`, since not every client obeys the throttle time of a response (KIP-219).
     func mute(for delay: Duration) {
         guard delay > .zero else { return }
         recordThrottling(delay)
-        connection.mute(for: delay)
+        session.connection.mute(for: delay)
     }
 
     /// Number of the connection on this node.
-    package var connectionNumber: UInt64 { shard.number(of: connection) }
+    package var connectionNumber: UInt64 { session.connection.number }
 
     /// Calls `action` when the connection ends, in place of an earlier one with this name. Returns false if there are too many.
-    package func atEndOfConnection(_ name: String, _ action: @escaping () -> Void) -> Bool { connection.atEnd(name, action) }
+    package func atEndOfConnection(_ name: String, _ action: @escaping () -> Void) -> Bool { session.atEnd(name, action) }
 
     /// Whether the call still needs a response and the connection can send one.
-    var canBeAnswered: Bool { completedAt == nil && !connection.isClosed }
+    package var canBeAnswered: Bool { completedAt == nil && !session.isClosed }
 
     /// Ends the call; false if it had ended before.
     private func complete() -> Bool {
         guard completedAt == nil else { return false }
         completedAt = shard.loop.now
-        if onWake != nil { connection.unparked(self) }
+        if onWake != nil { session.unparked(self) }
         onWake = nil
-        shard.release(frameCount)
+        shard.connections.release(frameCount)
         return true
     }
 
@@ -217,8 +233,14 @@ package final class Call {
         return workTime
     }
 
+    package func resumeWork(_ work: () -> Void) {
+        startWork()
+        work()
+        stopWork()
+    }
+
     /// Runs `work` on the pool, then `then` on the loop. The connection begins no later request before that.
-    func runOnPoolInOrder<Result: Sendable>(_ work: @escaping @Sendable () -> Result, then: @escaping (Result) -> Void) {
+    package func runOnPoolInOrder<Result: Sendable>(_ work: @escaping @Sendable () -> Result, then: @escaping (Result) -> Void) {
         pauseConnection()
         runOnPool(work) { result in
             then(result)
@@ -227,9 +249,9 @@ package final class Call {
     }
 
     /// The connection begins no later request until as many calls of `resumeConnection`.
-    func pauseConnection() { connection.pauseRequests() }
+    func pauseConnection() { session.pauseRequests() }
 
-    func resumeConnection() { connection.resumeRequests() }
+    func resumeConnection() { session.resumeRequests() }
 
     /// Runs `work` on the pool, then `then` on the loop. Later requests of the connection can begin meanwhile.
     package func runOnPool<Result: Sendable>(_ work: @escaping @Sendable () -> Result, then: @escaping (Result) -> Void) {
@@ -250,20 +272,12 @@ package final class Call {
 
     // MARK: Parking
 
-    /// Why a parked request stops to wait.
-    package enum WakeReason {
-        /// The connection is closed, so nobody can get a response.
-        case disconnected
-        /// The node stops: the handler responds with what it has.
-        case nodeStopping
-    }
-
     /// Parks the request until its handler completes it. `onWake` runs if the connection closes or the node stops before that.
     package func park(_ onWake: @escaping (WakeReason) -> Void) {
         guard completedAt == nil, self.onWake == nil else { return }
         waitsForOthers()
         self.onWake = onWake
-        connection.parked(self)
+        session.parked(self)
     }
 
     /// Wakes the parked request. One whose connection is closed is complete.

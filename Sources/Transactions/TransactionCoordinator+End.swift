@@ -10,10 +10,11 @@ package import WireProtocol
 extension TransactionCoordinator {
     /// Decides an EndTxn request. `freshId` is a new producer id; nil unless the last reply asked for one.
     package mutating func endTransaction(
-        _ request: EndTxnRequest, isNewProtocol: Bool, freshId: Int64?, _ token: ReplyToken, _ moment: Moment
+        _ request: EndTxnRequest, isNewProtocol: Bool, freshId: Int64?, _ token: ReplyToken<TransactionReply<EndTxnResponse>>,
+        _ moment: Moment
     ) -> TransactionResult {
         var result = TransactionResult()
-        func refuse(_ code: ErrorCode) { result.answer(token, .end(EndTxnResponse { $0.errorCode = code })) }
+        func refuse(_ code: ErrorCode) { result.answer(token, .decided(EndTxnResponse { $0.errorCode = code })) }
         guard !request.transactionalId.isEmpty else {
             refuse(.invalidRequest)
             return result
@@ -25,29 +26,31 @@ extension TransactionCoordinator {
         switch isNewProtocol ? known.newDecision(on: request) : known.oldDecision(on: request) {
         case .refused(let code): refuse(code)
         case .repeated:
-            result.answer(token, .end(isNewProtocol ? known.response : EndTxnResponse()))
+            result.answer(token, .decided(isNewProtocol ? known.response : EndTxnResponse()))
             // In the older protocol the next transaction has the same epoch. If another broker coordinates that one by now, the
             // request may be for it. Then the log rejects this record, and the producer does not get this response.
             if !isNewProtocol { emit(request.transactionalId, known, &result, moment) }
         case .ends:
             let needsId = isNewProtocol && known.isEpochExhausted
             guard !needsId || freshId != nil else {
-                askForProducerId(token, &result)
+                result.answer(token, .needsProducerId)
                 return result
             }
             let next = known.ending(
                 isCommitted: request.committed, clientVersion: isNewProtocol ? 2 : 0, freshId: needsId ? freshId : nil,
                 moment.wallClock)
-            result.answer(token, .end(isNewProtocol ? next.ended(moment.wallClock).response : EndTxnResponse()))
+            result.answer(token, .decided(isNewProtocol ? next.ended(moment.wallClock).response : EndTxnResponse()))
             emit(request.transactionalId, next, &result, moment)
         }
         return result
     }
 
     /// All partitions of a transaction have their markers.
-    package mutating func markersWritten(_ end: TransactionMarkers, _ token: ReplyToken, _ moment: Moment) -> TransactionResult {
+    package mutating func markersWritten(_ end: TransactionMarkers, _ token: ReplyToken<Void>, _ moment: Moment)
+        -> TransactionResult
+    {
         var result = TransactionResult()
-        result.answer(token, .done)
+        result.answer(token, ())
         guard let known = transactions[end.transactionalId], known.state.isEnding, known.producerId == end.producerId,
             known.epoch == end.epoch
         else { return result }

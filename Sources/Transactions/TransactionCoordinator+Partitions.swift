@@ -5,12 +5,13 @@
 package import Basics
 import Bytes
 package import Coordination
-import WireProtocol
+package import WireProtocol
 
 extension TransactionCoordinator {
     /// Adds partitions, and begins the transaction with the first ones.
     package mutating func addPartitions(
-        _ partitions: Set<TopicPartition>, to id: String, _ producer: ProducerIdentity, clientVersion: Int16, _ token: ReplyToken,
+        _ partitions: Set<TopicPartition>, to id: String, _ producer: ProducerIdentity, clientVersion: Int16,
+        _ token: ReplyToken<ErrorCode>,
         _ moment: Moment
     ) -> TransactionResult {
         var result = TransactionResult()
@@ -19,27 +20,29 @@ extension TransactionCoordinator {
     }
 
     mutating func add(
-        _ partitions: Set<TopicPartition>, to id: String, _ producer: ProducerIdentity, clientVersion: Int16, _ token: ReplyToken,
+        _ partitions: Set<TopicPartition>, to id: String, _ producer: ProducerIdentity, clientVersion: Int16,
+        _ token: ReplyToken<ErrorCode>,
         _ result: inout TransactionResult, _ moment: Moment
     ) {
-        guard !id.isEmpty else { return result.answer(token, .added(.invalidRequest)) }
+        guard !id.isEmpty else { return result.answer(token, .invalidRequest) }
         switch find(id, producer) {
-        case .failure(let rejection): result.answer(token, .added(rejection.code))
+        case .failure(let rejection): result.answer(token, rejection.code)
         case .success(let known) where known.state.isEnding:
-            wait(token, id, toAdd: partitions, producer, clientVersion: clientVersion, moment)
+            wait(.add(partitions, producer, clientVersion: clientVersion, token), of: id, moment)
         case .success(let known) where known.state == .ongoing && known.partitions.isSuperset(of: partitions):
-            result.answer(token, .added(.none))
+            result.answer(token, .none)
         case .success(let known):
             let next = known.adding(partitions, clientVersion: clientVersion, moment.wallClock)
-            guard fits(id, next) else { return result.answer(token, .added(.unknownServerError)) }
-            result.answer(token, .added(.none))
+            guard fits(id, next) else { return result.answer(token, .unknownServerError) }
+            result.answer(token, .none)
             emit(id, next, &result, moment)
         }
     }
 
     /// Returns for each partition whether it belongs to the open transaction.
     package func verify(
-        _ partitions: Set<TopicPartition>, in id: String, _ producer: ProducerIdentity, _ token: ReplyToken
+        _ partitions: Set<TopicPartition>, in id: String, _ producer: ProducerIdentity,
+        _ token: ReplyToken<[TopicPartition: ErrorCode]>
     ) -> TransactionResult {
         var result = TransactionResult()
         let known: Result<Transaction, Rejection> = id.isEmpty ? .failure(Rejection(code: .invalidRequest)) : find(id, producer)
@@ -50,7 +53,7 @@ extension TransactionCoordinator {
             case .success(let known): (partition, known.partitions.contains(partition) ? .none : .transactionAbortable)
             }
         }
-        result.answer(token, .verified(Dictionary(results) { first, _ in first }))
+        result.answer(token, Dictionary(results) { first, _ in first })
         return result
     }
 

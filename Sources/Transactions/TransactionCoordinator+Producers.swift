@@ -8,7 +8,8 @@ package import WireProtocol
 extension TransactionCoordinator {
     /// Decides an InitProducerId request. `freshId` is a new producer id; nil unless the last reply asked for one.
     package mutating func initProducerId(
-        _ request: InitProducerIdRequest, freshId: Int64?, _ token: ReplyToken, _ moment: Moment
+        _ request: InitProducerIdRequest, freshId: Int64?, _ token: ReplyToken<TransactionReply<InitProducerIdResponse>>,
+        _ moment: Moment
     ) -> TransactionResult {
         var result = TransactionResult()
         initialize(request, freshId: freshId, token, &result, moment)
@@ -16,9 +17,10 @@ extension TransactionCoordinator {
     }
 
     mutating func initialize(
-        _ request: InitProducerIdRequest, freshId: Int64?, _ token: ReplyToken, _ result: inout TransactionResult, _ moment: Moment
+        _ request: InitProducerIdRequest, freshId: Int64?, _ token: ReplyToken<TransactionReply<InitProducerIdResponse>>,
+        _ result: inout TransactionResult, _ moment: Moment
     ) {
-        func refuse(_ code: ErrorCode) { result.answer(token, .initProducerId(.refused(code))) }
+        func refuse(_ code: ErrorCode) { result.answer(token, .decided(.refused(code))) }
         let id = request.transactionalId ?? ""
         guard !id.isEmpty else { return refuse(.invalidRequest) }
         guard request.transactionTimeoutMs > 0, request.transactionTimeoutMs <= settings.timeoutMaxMs else {
@@ -27,31 +29,31 @@ extension TransactionCoordinator {
         let expected = request.producerId < 0 ? nil : ProducerIdentity(id: request.producerId, epoch: request.producerEpoch)
         let isKnown = transactions[id] != nil
         guard isKnown || transactions.count < TransactionCoordinator.idsMax else { return refuse(.coordinatorNotAvailable) }
-        guard isKnown || freshId != nil else { return askForProducerId(token, &result) }
+        guard isKnown || freshId != nil else { return result.answer(token, .needsProducerId) }
         let known =
             transactions[id]
             ?? Transaction(producerId: freshId ?? -1, epoch: -1, timeoutMs: request.transactionTimeoutMs, at: moment.wallClock)
         guard expected.map(known.mayBe) ?? true else { return refuse(.producerFenced) }
         switch known.state {
-        case .prepareCommit, .prepareAbort: wait(token, id, for: request, moment)
+        case .prepareCommit, .prepareAbort: wait(.initProducerId(request, token), of: id, moment)
         case .ongoing:
             // A producer with an older epoch must not abort the transaction of its successor.
             guard expected.map(known.isOf) ?? true else { return refuse(.producerFenced) }
             guard abortOpenTransaction(id, known, freshId: freshId, &result, moment) else {
-                return askForProducerId(token, &result)
+                return result.answer(token, .needsProducerId)
             }
             refuse(.concurrentTransactions)
         case .empty, .completeCommit, .completeAbort:
             let isRepeated = expected.map { $0.epoch != known.epoch && known.epoch >= 0 } ?? false
             guard !isRepeated || expected?.epoch == known.lastEpoch else { return refuse(.producerFenced) }
             let rotates = isKnown && known.isEpochExhausted && !isRepeated
-            guard !rotates || freshId != nil else { return askForProducerId(token, &result) }
+            guard !rotates || freshId != nil else { return result.answer(token, .needsProducerId) }
             let next = known.initialized(
                 timeoutMs: request.transactionTimeoutMs, expected: expected?.epoch, freshId: rotates ? freshId : nil,
                 moment.wallClock)
             result.answer(
                 token,
-                .initProducerId(
+                .decided(
                     InitProducerIdResponse {
                         $0.producerId = next.producerId
                         $0.producerEpoch = next.epoch
@@ -60,22 +62,20 @@ extension TransactionCoordinator {
         }
     }
 
-    func askForProducerId(_ token: ReplyToken, _ result: inout TransactionResult) { result.answer(token, .needsProducerId) }
-
     /// Aborts the transaction that began at `start`, after its timeout. The next request of its producer gets an error.
     package mutating func abortOverdue(
-        _ id: String, start: Int64, freshId: Int64?, _ token: ReplyToken, _ moment: Moment
+        _ id: String, start: Int64, freshId: Int64?, _ token: ReplyToken<TransactionReply<Void>>, _ moment: Moment
     ) -> TransactionResult {
         var result = TransactionResult()
         guard let known = transactions[id], known.state == .ongoing, known.startMs == start else {
-            result.answer(token, .done)
+            result.answer(token, .decided(()))
             return result
         }
         guard abortOpenTransaction(id, known, freshId: freshId, &result, moment) else {
-            askForProducerId(token, &result)
+            result.answer(token, .needsProducerId)
             return result
         }
-        result.answer(token, .done)
+        result.answer(token, .decided(()))
         return result
     }
 

@@ -9,19 +9,13 @@ package import Basics
 package import Coordination
 package import WireProtocol
 
-package typealias TransactionResult = CoordinatorResult<TransactionRecord, TransactionReply>
+package typealias TransactionResult = CoordinatorResult<TransactionRecord>
 
-package enum TransactionReply: Sendable {
-    case initProducerId(InitProducerIdResponse)
-    /// The result of AddPartitionsToTxn or AddOffsetsToTxn for one transaction.
-    case added(ErrorCode)
-    case verified([TopicPartition: ErrorCode])
-    case end(EndTxnResponse)
-    case described(DescribeTransactionsResponse.TransactionState)
-    case listed([ListedTransaction])
-    /// The decision needs a new producer id. Ask again with one.
+/// The reply to a request that may need a new producer id.
+package enum TransactionReply<Value: Sendable>: Sendable {
+    case decided(Value)
+    /// Ask again with one.
     case needsProducerId
-    case done
 }
 
 package struct ListedTransaction: Sendable {
@@ -146,32 +140,28 @@ package struct TransactionCoordinator: CoordinatorCore {
 
     // MARK: Waiting requests
 
-    private struct WaitingRequest: Sendable {
-        var token: ReplyToken
+    struct WaitingRequest: Sendable {
         var transactionalId: String
         var deadline: Instant
         var request: Request
 
         enum Request: Sendable {
-            case initProducerId(InitProducerIdRequest)
-            case add(Set<TopicPartition>, ProducerIdentity, clientVersion: Int16)
+            case initProducerId(InitProducerIdRequest, ReplyToken<TransactionReply<InitProducerIdResponse>>)
+            case add(Set<TopicPartition>, ProducerIdentity, clientVersion: Int16, ReplyToken<ErrorCode>)
+        }
+
+        var number: RequestNumber {
+            switch request {
+            case .initProducerId(_, let token): token.request
+            case .add(_, _, _, let token): token.request
+            }
         }
     }
 
-    /// Lets InitProducerId wait until the last transaction has ended.
-    mutating func wait(_ token: ReplyToken, _ id: String, for request: InitProducerIdRequest, _ moment: Moment) {
-        wait(token, id, .initProducerId(request), moment)
-    }
-
-    /// Lets new partitions wait until the last transaction has ended.
-    mutating func wait(
-        _ token: ReplyToken, _ id: String, toAdd partitions: Set<TopicPartition>, _ producer: ProducerIdentity,
-        clientVersion: Int16, _ moment: Moment
-    ) { wait(token, id, .add(partitions, producer, clientVersion: clientVersion), moment) }
-
-    private mutating func wait(_ token: ReplyToken, _ id: String, _ request: WaitingRequest.Request, _ moment: Moment) {
-        let deadline = moment.now + TransactionCoordinator.markerWait
-        waiting.append(WaitingRequest(token: token, transactionalId: id, deadline: deadline, request: request))
+    /// Lets a request wait until the last transaction of `id` has ended.
+    mutating func wait(_ request: WaitingRequest.Request, of id: String, _ moment: Moment) {
+        waiting.append(
+            WaitingRequest(transactionalId: id, deadline: moment.now + TransactionCoordinator.markerWait, request: request))
     }
 
     private mutating func resumeWaiting(_ id: String, _ result: inout TransactionResult, _ moment: Moment) {
@@ -179,9 +169,9 @@ package struct TransactionCoordinator: CoordinatorCore {
             guard transactions[id]?.state.isEnding == false else { return }
             let next = waiting.remove(at: index)
             switch next.request {
-            case .initProducerId(let request): initialize(request, freshId: nil, next.token, &result, moment)
-            case .add(let partitions, let producer, let version):
-                add(partitions, to: id, producer, clientVersion: version, next.token, &result, moment)
+            case .initProducerId(let request, let token): initialize(request, freshId: nil, token, &result, moment)
+            case .add(let partitions, let producer, let version, let token):
+                add(partitions, to: id, producer, clientVersion: version, token, &result, moment)
             }
         }
     }
@@ -190,13 +180,13 @@ package struct TransactionCoordinator: CoordinatorCore {
         while let next = waiting.first, next.deadline <= moment.now {
             waiting.removeFirst()
             switch next.request {
-            case .initProducerId: result.answer(next.token, .initProducerId(.refused(.concurrentTransactions)))
-            case .add: result.answer(next.token, .added(.concurrentTransactions))
+            case .initProducerId(_, let token): result.answer(token, .decided(.refused(.concurrentTransactions)))
+            case .add(_, _, _, let token): result.answer(token, .concurrentTransactions)
             }
         }
     }
 
-    package mutating func cancelReply(_ token: ReplyToken) { waiting.removeAll { $0.token == token } }
+    package mutating func cancelReply(_ request: RequestNumber) { waiting.removeAll { $0.number == request } }
 
     // MARK: Time
 

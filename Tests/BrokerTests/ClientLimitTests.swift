@@ -2,6 +2,7 @@
 
 import Basics
 import Environment
+import Listeners
 import Serving
 import Synchronization
 import Testing

@@ -16,8 +16,8 @@ private struct Counter: CoordinatorCore {
 
     var sum = 0
     var pending: [Int64: Int] = [:]
-    var parked: [ReplyToken] = []
-    var forgotten: [ReplyToken] = []
+    var parked: [RequestNumber] = []
+    var forgotten: [RequestNumber] = []
     var nextDeadline: Instant?
 
     mutating func replay(_ record: Addition, _ moment: Moment) { sum += Int(record.number) }
@@ -28,28 +28,28 @@ private struct Counter: CoordinatorCore {
         let held = pending.removeValue(forKey: producerId) ?? 0
         if isCommitted { sum += held }
     }
-    mutating func loaded(_ moment: Moment) -> CoordinatorResult<Addition, Int> { CoordinatorResult() }
-    mutating func cancelReply(_ token: ReplyToken) { forgotten.append(token) }
+    mutating func loaded(_ moment: Moment) -> CoordinatorResult<Addition> { CoordinatorResult() }
+    mutating func cancelReply(_ token: RequestNumber) { forgotten.append(token) }
 
-    mutating func tick(_ moment: Moment) -> CoordinatorResult<Addition, Int> {
+    mutating func tick(_ moment: Moment) -> CoordinatorResult<Addition> {
         nextDeadline = nil
-        var step = CoordinatorResult<Addition, Int>()
-        for token in parked { step.answer(token, sum) }
+        var step = CoordinatorResult<Addition>()
+        for token in parked { step.answer(ReplyToken(token), sum) }
         parked = []
         return step
     }
 
-    mutating func add(_ numbers: [UInt8], _ token: ReplyToken?, _ moment: Moment) -> CoordinatorResult<Addition, Int> {
-        var step = CoordinatorResult<Addition, Int>()
+    mutating func add(_ numbers: [UInt8], _ token: RequestNumber?, _ moment: Moment) -> CoordinatorResult<Addition> {
+        var step = CoordinatorResult<Addition>()
         for number in numbers {
             replay(Addition(number), moment)
             step.records.append(Addition(number))
         }
-        if let token { step.answer(token, sum) }
+        if let token { step.answer(ReplyToken(token), sum) }
         return step
     }
 
-    mutating func park(_ token: ReplyToken, until instant: Instant) -> CoordinatorResult<Addition, Int> {
+    mutating func park(_ token: RequestNumber, until instant: Instant) -> CoordinatorResult<Addition> {
         parked.append(token)
         nextDeadline = instant
         return CoordinatorResult()
@@ -73,7 +73,9 @@ private struct Counter: CoordinatorCore {
         _ shard: inout Shard, _ token: UInt64, _ numbers: UInt8..., at time: Int64 = 0
     ) -> [Int] {
         let moment = Self.moment(time)
-        return shard.request(ReplyToken(token), moment) { $0.add(numbers, ReplyToken(token), moment) }.map(\.reply)
+        return shard.request(RequestNumber(token), moment) { $0.add(numbers, RequestNumber(token), moment) }.map {
+            $0.value(as: Int.self)
+        }
     }
 
     @Test func `a reply waits for the commit of its records`() {
@@ -81,7 +83,7 @@ private struct Counter: CoordinatorCore {
         #expect(add(&shard, 1, 5).isEmpty)
         let batches = shard.takeBatches()
         #expect(batches.map(\.records.count) == [1])
-        #expect(shard.committed(upTo: batches[0].number).map(\.reply) == [5])
+        #expect(shard.committed(upTo: batches[0].number).map { $0.value(as: Int.self) } == [5])
     }
 
     @Test func `a read that rests on what is not committed waits for it`() {
@@ -91,7 +93,7 @@ private struct Counter: CoordinatorCore {
         let batch = shard.takeBatches()[0]
         #expect(add(&shard, 3).isEmpty)
         #expect(shard.takeBatches().isEmpty)
-        #expect(shard.committed(upTo: batch.number).map(\.reply) == [5, 5, 5])
+        #expect(shard.committed(upTo: batch.number).map { $0.value(as: Int.self) } == [5, 5, 5])
         #expect(add(&shard, 4) == [5])
     }
 
@@ -104,8 +106,8 @@ private struct Counter: CoordinatorCore {
         let second = shard.takeBatches()
         #expect(first.map { $0.records.map { $0.key ?? [] } } == [[[1], [2], [3]]])
         #expect(second.map { $0.records.map { $0.key ?? [] } } == [[[4]]])
-        #expect(shard.committed(upTo: first[0].number).map(\.token.number) == [1, 2])
-        #expect(shard.committed(upTo: second[0].number).map(\.token.number) == [3])
+        #expect(shard.committed(upTo: first[0].number).map(\.request.number) == [1, 2])
+        #expect(shard.committed(upTo: second[0].number).map(\.request.number) == [3])
     }
 
     @Test func `records of one decision share a batch, though it may be larger than others`() {
@@ -119,39 +121,39 @@ private struct Counter: CoordinatorCore {
     @Test func `an answer that rests on nothing uncommitted leaves at once`() {
         var shard = Self.active()
         _ = add(&shard, 1, 1)
-        let answers = shard.request(ReplyToken(2), Self.moment()) { core in
-            var step = core.add([], ReplyToken(2), Self.moment())
+        let answers = shard.request(RequestNumber(2), Self.moment()) { core in
+            var step = core.add([], RequestNumber(2), Self.moment())
             step.isImmediate = true
             return step
         }
-        #expect(answers.map(\.token) == [ReplyToken(2)])
+        #expect(answers.map(\.request) == [RequestNumber(2)])
     }
 
     @Test func `parts that may stand alone are bounded in bytes, and a reply waits for the last one`() {
         var shard = Self.active(batchBytesMax: 200)
-        let token = ReplyToken(1)
+        let token = RequestNumber(1)
         _ = shard.request(token, Self.moment()) { core in
-            var whole = CoordinatorResult<Counter.Addition, Int>()
+            var whole = CoordinatorResult<Counter.Addition>()
             for number in UInt8(1)...5 {
                 whole.records += core.add([number], nil, Self.moment()).records
                 whole.endPart()
             }
-            whole.answer(token, core.sum)
+            whole.answer(ReplyToken(token), core.sum)
             return whole
         }
         let batches = shard.takeBatches()
         #expect(batches.map(\.records.count) == [2, 2, 1])
         #expect(shard.committed(upTo: batches[1].number).isEmpty)
-        #expect(shard.committed(upTo: batches[2].number).map(\.reply) == [15])
+        #expect(shard.committed(upTo: batches[2].number).map { $0.value(as: Int.self) } == [15])
     }
 
     @Test func `all who wait are told when the coordinator is dropped`() {
         var shard = Self.active()
         _ = add(&shard, 2, 1)
-        _ = shard.request(ReplyToken(3), Self.moment()) { $0.park(ReplyToken(3), until: .distantFuture) }
+        _ = shard.request(RequestNumber(3), Self.moment()) { $0.park(RequestNumber(3), until: .distantFuture) }
         _ = add(&shard, 1, 1)
         let batch = shard.takeBatches()[0]
-        #expect(shard.abandon() == [ReplyToken(1), ReplyToken(2), ReplyToken(3)])
+        #expect(shard.abandon() == [RequestNumber(1), RequestNumber(2), RequestNumber(3)])
         #expect(shard.committed(upTo: batch.number).isEmpty)
         #expect(!shard.isActive)
     }
@@ -159,20 +161,20 @@ private struct Counter: CoordinatorCore {
     @Test func `a request that is parked is answered when its time has come`() {
         var shard = Self.active()
         let due = Instant(nanoseconds: 10)
-        #expect(shard.request(ReplyToken(1), Self.moment()) { $0.park(ReplyToken(1), until: due) }.isEmpty)
+        #expect(shard.request(RequestNumber(1), Self.moment()) { $0.park(RequestNumber(1), until: due) }.isEmpty)
         #expect(shard.pendingWork().nextDeadline == due)
         #expect(shard.tick(Self.moment(9)).isEmpty)
-        #expect(shard.tick(Self.moment(10)).map(\.token) == [ReplyToken(1)])
+        #expect(shard.tick(Self.moment(10)).map(\.request) == [RequestNumber(1)])
         #expect(shard.abandon() == [])
     }
 
     @Test func `nobody is answered who is gone`() {
         var shard = Self.active()
         _ = add(&shard, 1, 1)
-        _ = shard.request(ReplyToken(2), Self.moment()) { $0.park(ReplyToken(2), until: Instant(nanoseconds: 1)) }
-        shard.cancelReply(ReplyToken(1))
-        shard.cancelReply(ReplyToken(2))
-        #expect(shard.core.forgotten == [ReplyToken(1), ReplyToken(2)])
+        _ = shard.request(RequestNumber(2), Self.moment()) { $0.park(RequestNumber(2), until: Instant(nanoseconds: 1)) }
+        shard.cancelReply(RequestNumber(1))
+        shard.cancelReply(RequestNumber(2))
+        #expect(shard.core.forgotten == [RequestNumber(1), RequestNumber(2)])
         #expect(shard.tick(Self.moment(5)).isEmpty)
         #expect(shard.committed(upTo: shard.takeBatches()[0].number).isEmpty)
     }
@@ -183,8 +185,8 @@ private struct Counter: CoordinatorCore {
         _ = add(&shard, 2, 1, at: 20)
         let batch = shard.takeBatches()[0]
         #expect(shard.pendingWork().waitsSince == Instant(nanoseconds: 10))
-        #expect(shard.removeOverdue(waitingSince: Instant(nanoseconds: 15)) == [ReplyToken(1)])
-        #expect(shard.committed(upTo: batch.number).map(\.token) == [ReplyToken(2)])
+        #expect(shard.removeOverdue(waitingSince: Instant(nanoseconds: 15)) == [RequestNumber(1)])
+        #expect(shard.committed(upTo: batch.number).map(\.request) == [RequestNumber(2)])
     }
 
     @Test func `records of a transaction count from its commit on, or never`() {

@@ -16,8 +16,8 @@ extension TestCoordinator {
 
     fileprivate func listed() -> [String] {
         let token = token()
-        take(core.listGroups(ListGroupsRequest(), token, moment))
-        guard case .listGroups(let response) = replies[token.number] else { return [] }
+        take(core.listGroups(ListGroupsRequest(), ReplyToken(token), moment))
+        guard let response = replies[token.number] as? ListGroupsResponse else { return [] }
         return response.groups.map { "\($0.groupId) \($0.groupState)" }
     }
 
@@ -30,15 +30,15 @@ extension TestCoordinator {
             $0.topicPartitions = []
         }
         let token = token()
-        take(core.consumerGroupHeartbeat(request, client(1), token, moment))
-        guard case .consumerGroupHeartbeat(let response) = replies[token.number] else { return nil }
+        take(core.consumerGroupHeartbeat(request, client(1), ReplyToken(token), moment))
+        guard let response = replies[token.number] as? ConsumerGroupHeartbeatResponse else { return nil }
         return response.memberEpoch
     }
 
     fileprivate func members() -> [String] {
         let token = token()
-        take(core.describeConsumerGroup("c", token, moment))
-        guard case .consumerGroupDescribe(let described) = replies[token.number] else { return [] }
+        take(core.describeConsumerGroup("c", ReplyToken(token), moment))
+        guard let described = replies[token.number] as? ConsumerGroupDescribeResponse.DescribedGroup else { return [] }
         return described.members.map(\.memberId)
     }
 }
@@ -102,7 +102,7 @@ extension TestCoordinator {
         #expect(coordinator.state == "Stable")
         #expect(coordinator.leave((one, nil)) == [.none])
         coordinator.commitAll()
-        coordinator.take(coordinator.core.deleteGroup("g", coordinator.token(), coordinator.moment))
+        coordinator.take(coordinator.core.deleteGroup("g", ReplyToken(coordinator.token()), coordinator.moment))
         #expect(coordinator.listed() == ["g Empty"])
         coordinator.commitAll()
         #expect(coordinator.listed() == [])

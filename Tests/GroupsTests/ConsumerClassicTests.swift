@@ -65,10 +65,10 @@ import WireProtocol
         }
         var step = GroupResult()
         let group = ConsumerGroup.upgrading(
-            "g", classic, request, harness.client(1), harness.token(), harness.context, &step)
+            "g", classic, request, harness.client(1), ReplyToken(harness.token()), harness.context, &step)
         harness.records += step.records
         if let group { harness.group = group }
-        guard case .consumerGroupHeartbeat(let response)? = step.replies.last?.reply else { return (group, .init()) }
+        guard let response = step.replies.last?.content as? ConsumerGroupHeartbeatResponse else { return (group, .init()) }
         return (group, response)
     }
 
@@ -93,9 +93,9 @@ import WireProtocol
         var step = GroupResult()
         let client = harness.client(version, "old")
         harness.classic =
-            harness.group.joinGroup(request, client, harness.token(), harness.context, &step) ?? harness.classic
+            harness.group.joinGroup(request, client, ReplyToken(harness.token()), harness.context, &step) ?? harness.classic
         harness.records += step.records
-        guard case .joinGroup(let response)? = step.replies.first?.reply else { return .init() }
+        guard let response = step.replies.first?.content as? JoinGroupResponse else { return .init() }
         return response
     }
 
@@ -108,8 +108,8 @@ import WireProtocol
             $0.protocolName = "range"
         }
         var step = GroupResult()
-        harness.group.syncGroup(request, harness.token(), harness.context, &step)
-        guard case .syncGroup(let response)? = step.replies.first?.reply else { return .init() }
+        harness.group.syncGroup(request, ReplyToken(harness.token()), harness.context, &step)
+        guard let response = step.replies.first?.content as? SyncGroupResponse else { return .init() }
         return response
     }
 

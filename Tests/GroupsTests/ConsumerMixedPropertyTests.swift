@@ -126,10 +126,10 @@ private final class MixedWorld {
             ]
         }
         var step = GroupResult()
-        _ = harness.group.joinGroup(request, harness.client(9), harness.token(), harness.context, &step)
+        _ = harness.group.joinGroup(request, harness.client(9), ReplyToken(harness.token()), harness.context, &step)
         harness.records += step.records
         if losesAnswers, chance(15) { return }
-        guard case .joinGroup(let response)? = step.replies.first?.reply else { return }
+        guard let response = step.replies.first?.content as? JoinGroupResponse else { return }
         switch response.errorCode {
         case .none:
             clients[index].epoch = response.generationId
@@ -148,9 +148,9 @@ private final class MixedWorld {
             $0.memberId = clients[index].id
             $0.generationId = clients[index].epoch
         }
-        harness.group.syncGroup(request, harness.token(), harness.context, &step)
+        harness.group.syncGroup(request, ReplyToken(harness.token()), harness.context, &step)
         if losesAnswers, chance(15) { return }
-        guard case .syncGroup(let response)? = step.replies.first?.reply else { return }
+        guard let response = step.replies.first?.content as? SyncGroupResponse else { return }
         clients[index].syncs = false
         guard response.errorCode == .none,
             let given = try? ConsumerProtocolAssignment(

@@ -56,8 +56,8 @@ import WireProtocol
             var step = GroupResult()
             let client = GroupClient(id: "c", host: "/h", version: exchange.version, newMemberId: .zero)
             let harness = ConsumerHarness()
-            _ = group.heartbeat(exchange.request, client, ReplyToken(1), harness.context, &step)
-            guard case .consumerGroupHeartbeat(let response)? = step.replies.first?.reply else {
+            _ = group.heartbeat(exchange.request, client, ReplyToken(RequestNumber(1)), harness.context, &step)
+            guard let response = step.replies.first?.content as? ConsumerGroupHeartbeatResponse else {
                 Issue.record("no answer")
                 continue
             }

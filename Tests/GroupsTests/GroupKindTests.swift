@@ -20,23 +20,23 @@ extension TestCoordinator {
             }
         }
         let token = token()
-        take(core.consumerGroupHeartbeat(request, client(1), token, moment))
-        guard case .consumerGroupHeartbeat(let response) = replies[token.number] else { return nil }
+        take(core.consumerGroupHeartbeat(request, client(1), ReplyToken(token), moment))
+        guard let response = replies[token.number] as? ConsumerGroupHeartbeatResponse else { return nil }
         return response
     }
 
     fileprivate func listed() -> [String] {
         let token = token()
-        take(core.listGroups(ListGroupsRequest(), token, moment))
-        guard case .listGroups(let response) = replies[token.number] else { return [] }
+        take(core.listGroups(ListGroupsRequest(), ReplyToken(token), moment))
+        guard let response = replies[token.number] as? ListGroupsResponse else { return [] }
         return response.groups.map { "\($0.groupId) \($0.groupType) \($0.groupState)" }
     }
 
     fileprivate func delete(_ group: String = "g") -> ErrorCode {
         let token = token()
-        take(core.deleteGroup(group, token, moment))
-        guard case .deleteGroup(let result) = replies[token.number] else { return TestCoordinator.unanswered }
-        return result.errorCode
+        take(core.deleteGroup(group, ReplyToken(token), moment))
+        guard case .finished(let code) = replies[token.number] as? GroupDeletion else { return TestCoordinator.unanswered }
+        return code
     }
 }
 

@@ -11,8 +11,8 @@ import WireProtocol
 extension TestCoordinator {
     fileprivate func explained(_ group: String = "g") -> GroupExplanation? {
         let token = token()
-        take(core.explain(group, token, moment))
-        guard case .explanation(let explanation) = replies[token.number] else { return nil }
+        take(core.explain(group, ReplyToken(token), moment))
+        guard let explanation = replies[token.number] as? GroupExplanation else { return nil }
         return explanation
     }
 
@@ -45,7 +45,7 @@ extension TestCoordinator {
             ]
         }
         let token = token()
-        take(core.syncGroup(request, token, moment))
+        take(core.syncGroup(request, ReplyToken(token), moment))
         return token.number
     }
 
@@ -59,7 +59,7 @@ extension TestCoordinator {
                 }
             ]
         }
-        take(core.leaveGroup(request, client(5), token(), moment))
+        take(core.leaveGroup(request, client(5), ReplyToken(token()), moment))
     }
 
     /// What a SyncGroup was given: nil if it was refused.

@@ -15,8 +15,9 @@ extension TestCoordinator {
             $0.generationId = generation
         }
         let token = token()
-        take(core.leasedHeartbeat(request, token, moment))
-        guard case .leased(.heartbeat(let response), let lease) = replies[token.number] else { return nil }
+        take(core.leasedHeartbeat(request, ReplyToken(token), moment))
+        guard let leased = replies[token.number] as? Leased<HeartbeatResponse>, let lease = leased.lease else { return nil }
+        let response = leased.response
         #expect(response.errorCode == .none)
         return lease
     }
@@ -33,8 +34,11 @@ extension TestCoordinator {
             $0.topicPartitions = []
         }
         let token = token()
-        take(core.leasedHeartbeat(request, client(1), token, moment))
-        guard case .leased(.consumerGroupHeartbeat(let response), let lease) = replies[token.number] else { return nil }
+        take(core.leasedHeartbeat(request, client(1), ReplyToken(token), moment))
+        guard let leased = replies[token.number] as? Leased<ConsumerGroupHeartbeatResponse>, let lease = leased.lease else {
+            return nil
+        }
+        let response = leased.response
         #expect(response.errorCode == .none && response.memberEpoch == epoch && response.assignment == nil)
         return lease
     }
@@ -42,8 +46,8 @@ extension TestCoordinator {
     /// What lists say of the group.
     fileprivate var groupState: String? {
         let token = token()
-        take(core.listGroups(ListGroupsRequest(), token, moment))
-        guard case .listGroups(let response) = replies[token.number] else { return nil }
+        take(core.listGroups(ListGroupsRequest(), ReplyToken(token), moment))
+        guard let response = replies[token.number] as? ListGroupsResponse else { return nil }
         return response.groups.first?.groupState
     }
 }
@@ -116,8 +120,8 @@ extension TestCoordinator {
         #expect(lease.renew(at: coordinator.now))
         coordinator.pass(.seconds(1))
         let token = coordinator.token()
-        coordinator.take(coordinator.core.explain("g", token, coordinator.moment))
-        guard case .explanation(let explanation?) = coordinator.replies[token.number] else {
+        coordinator.take(coordinator.core.explain("g", ReplyToken(token), coordinator.moment))
+        guard let explanation = coordinator.replies[token.number] as? GroupExplanation else {
             Issue.record("no explanation")
             return
         }

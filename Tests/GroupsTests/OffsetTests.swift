@@ -130,7 +130,7 @@ import WireProtocol
         let coordinator = TestCoordinator()
         coordinator.core.replay(Self.transactional(5), ofTransaction: 7, coordinator.moment)
         let token = coordinator.token()
-        coordinator.take(coordinator.core.deleteGroup("g", token, coordinator.moment))
+        coordinator.take(coordinator.core.deleteGroup("g", ReplyToken(token), coordinator.moment))
         coordinator.core.endTransaction(of: 7, isCommitted: true, coordinator.moment)
         #expect(coordinator.fetch() == "-1" && coordinator.describe()?.errorCode == .groupIdNotFound)
     }

@@ -97,8 +97,8 @@ import WireProtocol
         coordinator.take(coordinator.core.applyImage(image, coordinator.moment))
         for coordinator in [coordinator, other] {
             let token = coordinator.token()
-            coordinator.take(coordinator.core.sharePartitions(of: "s", token))
-            #expect(coordinator.replies[token.number] == .sharePartitions([:]))
+            coordinator.take(coordinator.core.sharePartitions(of: "s", ReplyToken(token)))
+            #expect(coordinator.replies[token.number] as? [Uuid: [Int32]] == [:])
         }
     }
 
@@ -156,7 +156,7 @@ import WireProtocol
         let coordinator = coordinator()
         _ = coordinator.settle(["a"])
         let join = coordinator.join("s")
-        guard case .joinGroup(let response)? = coordinator.replies[join] else {
+        guard let response = coordinator.replies[join] as? JoinGroupResponse else {
             Issue.record("JoinGroup has no response")
             return
         }
@@ -170,22 +170,22 @@ import WireProtocol
     @Test func `offsets are altered and deleted only without members`() {
         let coordinator = coordinator()
         let id = coordinator.core.image.topicIds["t"] ?? .zero
-        func alter() -> GroupReply? {
+        func alter() -> ShareChange? {
             let token = coordinator.token()
-            coordinator.take(coordinator.core.alterShareOffsets("s", [id: [0: 7]], token, coordinator.moment))
-            return coordinator.replies[token.number]
+            coordinator.take(coordinator.core.alterShareOffsets("s", [id: [0: 7]], ReplyToken(token), coordinator.moment))
+            return coordinator.replies[token.number] as? ShareChange
         }
-        func delete(_ topics: Set<Uuid>?) -> GroupReply? {
+        func delete(_ topics: Set<Uuid>?) -> GroupDeletion? {
             let token = coordinator.token()
-            coordinator.take(coordinator.core.beginShareDeletion("s", topics, token, coordinator.moment))
-            return coordinator.replies[token.number]
+            coordinator.take(coordinator.core.beginShareDeletion("s", topics, ReplyToken(token), coordinator.moment))
+            return coordinator.replies[token.number] as? GroupDeletion
         }
-        #expect(delete([id]) == .shareDeletion(.groupIdNotFound, [:]))
+        #expect(delete([id]) == .finished(.groupIdNotFound))
         let altered = ShareInitialization(groupId: "s", epoch: 2, starts: [id: [0: 7]])
-        #expect(alter() == .shareChange(.none, altered))
+        #expect(alter() == ShareChange(code: .none, initialization: altered))
         // Another change must wait.
-        #expect(alter() == .shareChange(.coordinatorLoadInProgress, nil))
-        #expect(delete([id]) == .shareDeletion(.coordinatorLoadInProgress, [:]))
+        #expect(alter() == ShareChange(code: .coordinatorLoadInProgress))
+        #expect(delete([id]) == .finished(.coordinatorLoadInProgress))
         // A member that joins before the states have begun takes their starts away from nobody. The other partitions begin as the
         // settings say.
         #expect(coordinator.shareBeat("b", 0, ["t"]).initialization?.starts == [id: [1: nil, 2: nil]])
@@ -194,43 +194,44 @@ import WireProtocol
         coordinator.begin(altered)
         let beat = coordinator.shareBeat("a", 0, ["t"])
         #expect(beat.initialization?.starts == [id: [1: nil, 2: nil]])
-        #expect(alter() == .shareChange(.nonEmptyGroup, nil))
-        #expect(delete(nil) == .shareDeletion(.nonEmptyGroup, [:]))
+        #expect(alter() == ShareChange(code: .nonEmptyGroup))
+        #expect(delete(nil) == .finished(.nonEmptyGroup))
         coordinator.begin(beat.initialization)
         _ = coordinator.shareBeat("a", -1)
-        #expect(delete([id]) == .shareDeletion(.none, [id: [0, 1, 2]]))
+        #expect(delete([id]) == .needsDeletionOfStates([id: [0, 1, 2]]))
         // A member that joins now waits until the states are gone.
         #expect(coordinator.shareBeat("a", 0, ["t"]).initialization == nil)
-        coordinator.take(coordinator.core.endShareDeletion("s", [id], done: [id], coordinator.token(), coordinator.moment))
+        coordinator.take(
+            coordinator.core.endShareDeletion("s", [id], done: [id], ReplyToken(coordinator.token()), coordinator.moment))
         #expect(coordinator.shareBeat("a", 0, ["t"]).initialization?.starts == [id: [0: nil, 1: nil, 2: nil]])
     }
 
     @Test func `a group is deleted after its states`() {
         let coordinator = coordinator()
         _ = coordinator.settle(["a"])
-        func delete() -> GroupReply? {
+        func delete() -> GroupDeletion? {
             let token = coordinator.token()
-            coordinator.take(coordinator.core.deleteGroup("s", token, coordinator.moment))
-            return coordinator.replies[token.number]
+            coordinator.take(coordinator.core.deleteGroup("s", ReplyToken(token), coordinator.moment))
+            return coordinator.replies[token.number] as? GroupDeletion
         }
-        guard case .deleteGroup(let refused)? = delete() else {
+        guard case .finished(let refused)? = delete() else {
             Issue.record("a group with members is not deleted")
             return
         }
-        #expect(refused.errorCode == .nonEmptyGroup)
+        #expect(refused == .nonEmptyGroup)
         _ = coordinator.shareBeat("a", -1)
-        guard case .shareDeletion(.none, let partitions)? = delete() else {
+        guard case .needsDeletionOfStates(let partitions)? = delete() else {
             Issue.record("the states go first")
             return
         }
         coordinator.take(
             coordinator.core.endShareDeletion(
-                "s", Set(partitions.keys), done: Set(partitions.keys), coordinator.token(), coordinator.moment))
-        guard case .deleteGroup(let result)? = delete() else {
+                "s", Set(partitions.keys), done: Set(partitions.keys), ReplyToken(coordinator.token()), coordinator.moment))
+        guard case .finished(let result)? = delete() else {
             Issue.record("the group is deleted")
             return
         }
-        #expect(result.errorCode == .none)
+        #expect(result == .none)
         #expect(coordinator.reloaded().shareBeat("a", 1).response.errorCode == .groupIdNotFound)
     }
 }

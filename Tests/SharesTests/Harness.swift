@@ -17,7 +17,7 @@ struct Harness {
     /// What the log has, from `start` on.
     private(set) var log: [ShareStateRecord] = []
     private(set) var start = 0
-    private(set) var replies: [ReplyToken: ShareStateReply] = [:]
+    private(set) var replies: [RequestNumber: ShareStateReply] = [:]
 
     init(_ settings: ShareStateSettings = ShareStateSettings(), batchBytesMax: Int = 1 << 20) {
         runtime = PartitionCoordinator(ShareStateCoordinator(settings), batchBytesMax: batchBytesMax)
@@ -30,11 +30,11 @@ struct Harness {
     /// Lets the coordinator decide, and writes its records.
     @discardableResult
     mutating func decide(
-        _ body: (inout ShareStateCoordinator, ReplyToken, Moment) -> ShareStateResult
+        _ body: (inout ShareStateCoordinator, ShareStateToken, Moment) -> ShareStateResult
     ) -> ShareStateReply? {
         lastToken += 1
-        let (token, moment) = (ReplyToken(lastToken), moment)
-        keep(runtime.request(token, moment) { body(&$0, token, moment) })
+        let (token, moment) = (RequestNumber(lastToken), moment)
+        keep(runtime.request(token, moment) { body(&$0, ReplyToken(token), moment) })
         commit()
         return replies[token]
     }
@@ -55,8 +55,8 @@ struct Harness {
         }
     }
 
-    private mutating func keep(_ new: [CoordinatorResult<ShareStateRecord, ShareStateReply>.AddressedReply]) {
-        for reply in new { replies[reply.token] = reply.reply }
+    private mutating func keep(_ new: [AddressedReply]) {
+        for reply in new { replies[reply.request] = reply.value(as: ShareStateReply.self) }
     }
 
     mutating func wait(_ duration: Duration) {

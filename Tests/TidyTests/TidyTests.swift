@@ -19,7 +19,7 @@ import Testing
             "Metadata", "Replicas",
             "Serving", "Administration",
             "Broker", "Monitoring", "Http", "Console", "Admin",
-            "Client", "Records", "Channel", "Commands", "martlet", "MartletClient", "Sharing",
+            "Client", "Records", "Channel", "Commands", "martlet", "MartletClient", "Shares", "Listeners",
         ],
         "Glibc": ["Reactor", "Http"],
     ]
@@ -35,6 +35,16 @@ import Testing
                 Issue.record("\(file.path) imports \(name)")
             }
         }
+    }
+
+    @Test func `the log and what a broker does with it know nothing of Kafka's messages`() {
+        for file in Tree.swift("Sources") where ["Log", "Replication", "Records", "Operations"].contains(file.room) {
+            #expect(!file.imports.contains("WireProtocol"), "\(file.path) imports WireProtocol")
+        }
+    }
+
+    @Test func `a shard has no extensions`() {
+        for file in Tree.swift("Sources") { #expect(!file.lines.contains("extension Shard {"), "\(file.path)") }
     }
 
     @Test func `the page on the architecture has each room, below all that it imports`() throws {

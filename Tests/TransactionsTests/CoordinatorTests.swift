@@ -1,4 +1,5 @@
 import Basics
+import Coordination
 import Testing
 import Transactions
 import WireProtocol
@@ -127,7 +128,7 @@ import WireProtocol
         #expect(harness.add([2], producer) == nil)
         harness.wait(100)
         #expect(harness.transactions["t"]?.state == .prepareCommit)
-        guard case .added(.concurrentTransactions)? = harness.replies.max(by: { $0.key < $1.key })?.value else {
+        guard harness.replies.max(by: { $0.key < $1.key })?.value.content as? ErrorCode == .concurrentTransactions else {
             Issue.record("no answer")
             return
         }

@@ -15,7 +15,7 @@ struct Harness {
     private(set) var effects: [TransactionEffect] = []
     /// What the log has.
     private(set) var records: [TransactionRecord] = []
-    private(set) var replies: [ReplyToken: TransactionReply] = [:]
+    private(set) var replies: [RequestNumber: AddressedReply] = [:]
 
     init(version: Int16 = 2) {
         runtime.core.settings.version = version
@@ -26,20 +26,25 @@ struct Harness {
     var transactions: [String: Transaction] { runtime.core.transactions }
 
     /// Lets the coordinator decide, and writes its records. Nil while the request waits.
-    mutating func decide(
-        _ body: (inout TransactionCoordinator, Int64?, ReplyToken, Moment) -> TransactionResult
-    ) -> TransactionReply? {
+    mutating func decide<Reply>(_ body: (inout TransactionCoordinator, ReplyToken<Reply>, Moment) -> TransactionResult) -> Reply? {
+        lastToken += 1
+        let (request, moment) = (RequestNumber(lastToken), moment)
+        keep(runtime.request(request, moment) { body(&$0, ReplyToken(request), moment) })
+        commit()
+        return replies[request]?.value()
+    }
+
+    /// The same, and again with a new producer id if the decision needs one.
+    mutating func decideWithId<Reply>(
+        _ body: (inout TransactionCoordinator, Int64?, ReplyToken<TransactionReply<Reply>>, Moment) -> TransactionResult
+    ) -> Reply? {
         var freshId: Int64?
-        while true {
-            lastToken += 1
-            let (token, moment) = (ReplyToken(lastToken), moment)
-            keep(runtime.request(token, moment) { body(&$0, freshId, token, moment) })
-            commit()
-            let reply = replies[token]
-            guard case .needsProducerId? = reply else { return reply }
+        while let reply = decide({ body(&$0, freshId, $1, $2) }) {
+            if case .decided(let value) = reply { return value }
             lastId += 1
             freshId = lastId
         }
+        return nil
     }
 
     mutating func commit() {
@@ -55,8 +60,8 @@ struct Harness {
         effects += runtime.core.takeEffects()
     }
 
-    private mutating func keep(_ new: [CoordinatorResult<TransactionRecord, TransactionReply>.AddressedReply]) {
-        for reply in new { replies[reply.token] = reply.reply }
+    private mutating func keep(_ new: [AddressedReply]) {
+        for reply in new { replies[reply.request] = reply }
     }
 
     /// Lets time pass.
@@ -70,9 +75,11 @@ struct Harness {
     mutating func performEffects() {
         while !effects.isEmpty {
             switch effects.removeFirst() {
-            case .writeMarkers(let end): _ = decide { core, _, token, moment in core.markersWritten(end, token, moment) }
+            case .writeMarkers(let end): _ = decide { core, token, moment in core.markersWritten(end, token, moment) }
             case .abort(let id, let start):
-                _ = decide { core, freshId, token, moment in core.abortOverdue(id, start: start, freshId: freshId, token, moment) }
+                _ = decideWithId { core, freshId, token, moment in
+                    core.abortOverdue(id, start: start, freshId: freshId, token, moment)
+                }
             }
         }
     }
@@ -86,20 +93,12 @@ struct Harness {
             $0.producerId = known?.id ?? -1
             $0.producerEpoch = known?.epoch ?? -1
         }
-        guard case .initProducerId(let response)? = decide({ $0.initProducerId(request, freshId: $1, $2, $3) }) else {
-            return .refused(.requestTimedOut)
-        }
-        return response
+        return decideWithId { $0.initProducerId(request, freshId: $1, $2, $3) } ?? .refused(.requestTimedOut)
     }
 
     mutating func add(_ partitions: [Int32], _ producer: ProducerIdentity, to id: String = "t", version: Int16 = 0) -> ErrorCode? {
         let added = Set(partitions.map { TopicPartition("topic", $0) })
-        guard
-            case .added(let code)? = decide({ core, _, token, moment in
-                core.addPartitions(added, to: id, producer, clientVersion: version, token, moment)
-            })
-        else { return nil }
-        return code
+        return decide { $0.addPartitions(added, to: id, producer, clientVersion: version, $1, $2) }
     }
 
     mutating func end(_ producer: ProducerIdentity, commits: Bool, isNew: Bool, id: String = "t") -> EndTxnResponse {
@@ -109,10 +108,8 @@ struct Harness {
             $0.producerEpoch = producer.epoch
             $0.committed = commits
         }
-        guard
-            case .end(let response)? = decide({ $0.endTransaction(request, isNewProtocol: isNew, freshId: $1, $2, $3) })
-        else { return EndTxnResponse { $0.errorCode = .requestTimedOut } }
-        return response
+        return decideWithId { $0.endTransaction(request, isNewProtocol: isNew, freshId: $1, $2, $3) }
+            ?? EndTxnResponse { $0.errorCode = .requestTimedOut }
     }
 }
 

@@ -25,16 +25,16 @@ extension ClassicGroup {
 
     /// Decides a JoinGroup request. The response may come much later.
     package mutating func join(
-        _ request: JoinGroupRequest, _ client: GroupClient, _ token: ReplyToken, _ context: GroupContext,
+        _ request: JoinGroupRequest, _ client: GroupClient, _ token: ReplyToken<JoinGroupResponse>, _ context: GroupContext,
         _ result: inout GroupResult
     ) {
         let memberId = request.memberId
         if !accepts(memberId, context) {
             remove(memberId)
-            return result.answer(token, .joinGroup(.error("", .groupMaxSizeReached)))
+            return result.answer(token, .error("", .groupMaxSizeReached))
         }
         guard supports(request.protocolType, request.protocols) else {
-            return result.answer(token, .joinGroup(.error(memberId, .inconsistentGroupProtocol)))
+            return result.answer(token, .error(memberId, .inconsistentGroupProtocol))
         }
         if memberId.isEmpty {
             joinNew(request, client, token, context, &result)
@@ -57,7 +57,7 @@ extension ClassicGroup {
     }
 
     private mutating func joinNew(
-        _ request: JoinGroupRequest, _ client: GroupClient, _ token: ReplyToken, _ context: GroupContext,
+        _ request: JoinGroupRequest, _ client: GroupClient, _ token: ReplyToken<JoinGroupResponse>, _ context: GroupContext,
         _ result: inout GroupResult
     ) {
         let memberId = "\(request.groupInstanceId ?? client.id)-\(client.newMemberId.hexadecimal)"
@@ -72,11 +72,11 @@ extension ClassicGroup {
         }
         pendingMembers.insert(memberId)
         expectHeartbeat(memberId, within: .milliseconds(Int64(request.sessionTimeoutMs)), context.moment)
-        result.answer(token, .joinGroup(.error(memberId, .memberIdRequired)))
+        result.answer(token, .error(memberId, .memberIdRequired))
     }
 
     private mutating func add(
-        _ request: JoinGroupRequest, _ memberId: String, _ client: GroupClient, _ token: ReplyToken,
+        _ request: JoinGroupRequest, _ memberId: String, _ client: GroupClient, _ token: ReplyToken<JoinGroupResponse>,
         _ context: GroupContext, _ result: inout GroupResult
     ) {
         var member = ClassicMember(request, id: memberId, client: client, order: newOrder())
@@ -92,12 +92,12 @@ extension ClassicGroup {
     }
 
     private mutating func rejoin(
-        _ request: JoinGroupRequest, _ client: GroupClient, _ token: ReplyToken, _ context: GroupContext,
+        _ request: JoinGroupRequest, _ client: GroupClient, _ token: ReplyToken<JoinGroupResponse>, _ context: GroupContext,
         _ result: inout GroupResult
     ) {
         let memberId = request.memberId
         if let error = memberError(memberId, instance: request.groupInstanceId) {
-            return result.answer(token, .joinGroup(.error(memberId, error)))
+            return result.answer(token, .error(memberId, error))
         }
         history.recordHeartbeat(memberId, context.moment)
         let isUnchanged = members[memberId].map { request.matches($0) } ?? false
@@ -105,11 +105,11 @@ extension ClassicGroup {
         case .preparingRebalance: break
         // The member has probably lost the response with the generation.
         case .completingRebalance where isUnchanged:
-            return result.answer(token, .joinGroup(joined(memberId, asLeader: leader == memberId)))
+            return result.answer(token, joined(memberId, asLeader: leader == memberId))
         case .stable where isUnchanged && leader != memberId:
-            return result.answer(token, .joinGroup(joined(memberId, asLeader: false)))
+            return result.answer(token, joined(memberId, asLeader: false))
         case .completingRebalance, .stable: break
-        case .empty: return result.answer(token, .joinGroup(.error(memberId, .unknownMemberId)))
+        case .empty: return result.answer(token, .error(memberId, .unknownMemberId))
         }
         recordChange(of: memberId, request, context.moment)
         update(memberId, from: request)
@@ -119,10 +119,10 @@ extension ClassicGroup {
 
     /// Parks the member's JoinGroup. An earlier one that is still parked gets an error.
     private mutating func wait(
-        _ memberId: String, _ token: ReplyToken, _ client: GroupClient, _ result: inout GroupResult
+        _ memberId: String, _ token: ReplyToken<JoinGroupResponse>, _ client: GroupClient, _ result: inout GroupResult
     ) {
         if let earlier = members[memberId]?.joining {
-            result.answer(earlier.token, .joinGroup(.error(memberId, .rebalanceInProgress)))
+            result.answer(earlier.token, .error(memberId, .rebalanceInProgress))
         }
         update(memberId) { $0.joining = (token, client.version) }
     }
@@ -132,14 +132,14 @@ extension ClassicGroup {
     /// Replaces a static member that has restarted and has no member id. The old member id is fenced.
     private mutating func replaceStaticMember(
         _ old: ClassicMember, _ memberId: String, _ request: JoinGroupRequest, _ client: GroupClient,
-        _ token: ReplyToken, _ context: GroupContext, _ result: inout GroupResult
+        _ token: ReplyToken<JoinGroupResponse>, _ context: GroupContext, _ result: inout GroupResult
     ) {
         let formerLeader = leader
         if let joining = old.joining {
-            result.answer(joining.token, .joinGroup(.error(old.id, .fencedInstanceId)))
+            result.answer(joining.token, .error(old.id, .fencedInstanceId))
         }
         if let syncing = old.syncing {
-            result.answer(syncing, .syncGroup(SyncGroupResponse { $0.errorCode = .fencedInstanceId }))
+            result.answer(syncing, SyncGroupResponse { $0.errorCode = .fencedInstanceId })
         }
         var new = old
         new.id = memberId
@@ -166,7 +166,7 @@ extension ClassicGroup {
 
     /// Responds without a rebalance: the member keeps the assignment of its former incarnation.
     private mutating func keepGeneration(
-        _ memberId: String, _ formerLeader: String?, _ client: GroupClient, _ token: ReplyToken,
+        _ memberId: String, _ formerLeader: String?, _ client: GroupClient, _ token: ReplyToken<JoinGroupResponse>,
         _ result: inout GroupResult
     ) {
         emit(members.mapValues(\.assignment), &result)
@@ -181,7 +181,7 @@ extension ClassicGroup {
             // the leader.
             response.leader = formerLeader ?? ""
         }
-        result.answer(token, .joinGroup(response))
+        result.answer(token, response)
     }
 
     // MARK: Responses

@@ -86,7 +86,7 @@ extension ClassicGroup {
         enter(.completingRebalance, context.moment)
         for member in sortedMembers {
             if let joining = member.joining {
-                result.answer(joining.token, .joinGroup(joined(member.id, asLeader: leader == member.id)))
+                result.answer(joining.token, joined(member.id, asLeader: leader == member.id))
             }
             update(member.id) {
                 $0.joining = nil
@@ -126,9 +126,9 @@ extension ClassicGroup {
 
     /// Removes a member. Its parked requests get UNKNOWN_MEMBER_ID, so that it joins again if it is alive.
     mutating func removeMember(_ member: ClassicMember, _ result: inout GroupResult) {
-        if let joining = member.joining { result.answer(joining.token, .joinGroup(.error("", .unknownMemberId))) }
+        if let joining = member.joining { result.answer(joining.token, .error("", .unknownMemberId)) }
         if let syncing = member.syncing {
-            result.answer(syncing, .syncGroup(SyncGroupResponse { $0.errorCode = .unknownMemberId }))
+            result.answer(syncing, SyncGroupResponse { $0.errorCode = .unknownMemberId })
         }
         remove(member.id)
     }

@@ -13,20 +13,20 @@ extension ClassicGroup {
 
     /// Decides a SyncGroup request. It is parked until the leader's request brings the assignments.
     package mutating func sync(
-        _ request: SyncGroupRequest, _ token: ReplyToken, _ context: GroupContext, _ result: inout GroupResult
+        _ request: SyncGroupRequest, _ token: ReplyToken<SyncGroupResponse>, _ context: GroupContext, _ result: inout GroupResult
     ) {
         if let code = syncError(for: request) {
-            return result.answer(token, .syncGroup(SyncGroupResponse { $0.errorCode = code }))
+            return result.answer(token, SyncGroupResponse { $0.errorCode = code })
         }
         let memberId = request.memberId
         history.recordHeartbeat(memberId, context.moment)
         pendingSync.remove(memberId)
         if pendingSync.isEmpty { deadlines.set(.syncing, nil) }
         guard state == .completingRebalance else {
-            return result.answer(token, .syncGroup(synced(members[memberId]?.assignment ?? .empty)))
+            return result.answer(token, synced(members[memberId]?.assignment ?? .empty))
         }
         if let earlier = members[memberId]?.syncing {
-            result.answer(earlier, .syncGroup(SyncGroupResponse { $0.errorCode = .rebalanceInProgress }))
+            result.answer(earlier, SyncGroupResponse { $0.errorCode = .rebalanceInProgress })
         }
         update(memberId) { $0.syncing = token }
         if leader == memberId { assign(request, context, &result) }
@@ -75,7 +75,7 @@ extension ClassicGroup {
         emit(assignments, &result)
         for member in sortedMembers {
             guard let syncing = member.syncing else { continue }
-            result.answer(syncing, .syncGroup(synced(member.assignment)))
+            result.answer(syncing, synced(member.assignment))
             update(member.id) { $0.syncing = nil }
             expectHeartbeat(member.id, context.moment)
         }
@@ -87,7 +87,7 @@ extension ClassicGroup {
     mutating func failSyncs(_ code: ErrorCode, _ context: GroupContext, _ result: inout GroupResult) {
         for member in sortedMembers {
             if let syncing = member.syncing {
-                result.answer(syncing, .syncGroup(SyncGroupResponse { $0.errorCode = code }))
+                result.answer(syncing, SyncGroupResponse { $0.errorCode = code })
                 expectHeartbeat(member.id, context.moment)
             }
             update(member.id) {

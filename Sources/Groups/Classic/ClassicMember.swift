@@ -32,9 +32,9 @@ package struct ClassicMember: Sendable {
     /// Whether the member has no generation yet, so that it cannot send heartbeats.
     var isNew = false
     /// The parked JoinGroup request, and its version.
-    var joining: (token: ReplyToken, version: Int16)?
+    var joining: (token: ReplyToken<JoinGroupResponse>, version: Int16)?
     /// The parked SyncGroup request.
-    var syncing: ReplyToken?
+    var syncing: ReplyToken<SyncGroupResponse>?
 
     /// Creates a member from the group's record.
     init(_ record: GroupMetadataValue.MemberMetadata, protocolName: String?, order: UInt64) {

@@ -16,20 +16,20 @@ extension ConsumerGroup {
     /// Decides a JoinGroup request. Returns the members if the group becomes a classic one, because a classic member replaces the
     /// last static member of the consumer protocol; else nil.
     package mutating func joinGroup(
-        _ request: JoinGroupRequest, _ client: GroupClient, _ token: ReplyToken, _ context: GroupContext,
+        _ request: JoinGroupRequest, _ client: GroupClient, _ token: ReplyToken<JoinGroupResponse>, _ context: GroupContext,
         _ result: inout GroupResult
     ) -> ClassicMembers? {
         let context = context.forGroup(id)
         do throws(GroupError) {
             return try join(request, client, token, context, &result)
         } catch {
-            result.answer(token, .joinGroup(.error(request.memberId, error.code)))
+            result.answer(token, .error(request.memberId, error.code))
             return nil
         }
     }
 
     private mutating func join(
-        _ request: JoinGroupRequest, _ client: GroupClient, _ token: ReplyToken, _ context: GroupContext,
+        _ request: JoinGroupRequest, _ client: GroupClient, _ token: ReplyToken<JoinGroupResponse>, _ context: GroupContext,
         _ result: inout GroupResult
     ) throws(GroupError) -> ClassicMembers? {
         guard context.settings.migrationPolicy != .disabled else {
@@ -45,7 +45,7 @@ extension ConsumerGroup {
         if request.groupInstanceId == nil {
             if isUnknown, client.version >= ClassicGroup.firstVersionRequiringMemberId {
                 try reserveMemberId(memberId, request, context)
-                result.answer(token, .joinGroup(.error(memberId, .memberIdRequired)))
+                result.answer(token, .error(memberId, .memberIdRequired))
                 return nil
             }
             guard isUnknown || members[memberId] != nil || useReservedMemberId(memberId) else {
@@ -95,7 +95,7 @@ extension ConsumerGroup {
 
     private mutating func becomeClassic(
         _ memberId: String, _ subscription: ConsumerProtocolSubscription, _ request: JoinGroupRequest,
-        _ token: ReplyToken, _ context: GroupContext, _ result: inout GroupResult
+        _ token: ReplyToken<JoinGroupResponse>, _ context: GroupContext, _ result: inout GroupResult
     ) -> ClassicMembers? {
         // If the target assignment is current, the classic group can keep it; else it must assign again.
         let isStale = targetEpoch < epoch
@@ -109,7 +109,7 @@ extension ConsumerGroup {
     }
 
     /// Responds to a JoinGroup request with the member epoch as the generation.
-    private func sendGeneration(to memberId: String, _ token: ReplyToken, _ result: inout GroupResult) {
+    private func sendGeneration(to memberId: String, _ token: ReplyToken<JoinGroupResponse>, _ result: inout GroupResult) {
         let member = members[memberId]
         let response = JoinGroupResponse {
             $0.memberId = memberId
@@ -117,7 +117,7 @@ extension ConsumerGroup {
             $0.protocolType = ConsumerProtocol.type
             $0.protocolName = member?.classic?.supportedProtocols.first?.name ?? ""
         }
-        result.answer(token, .joinGroup(response))
+        result.answer(token, response)
     }
 
     /// Whether all classic members support one of the protocols.
@@ -146,7 +146,7 @@ extension ConsumerGroup {
 
     /// Decides a SyncGroup request.
     package mutating func syncGroup(
-        _ request: SyncGroupRequest, _ token: ReplyToken, _ context: GroupContext, _ result: inout GroupResult
+        _ request: SyncGroupRequest, _ token: ReplyToken<SyncGroupResponse>, _ context: GroupContext, _ result: inout GroupResult
     ) {
         do throws(GroupError) {
             let (member, classic) = try classicMember(request.memberId, request.groupInstanceId, request.generationId)
@@ -169,9 +169,9 @@ extension ConsumerGroup {
                 $0.assignment = ConsumerProtocol.encode(
                     member.assigned.mapValues { $0.keys.sorted() }, version: version ?? 0, context.image)
             }
-            result.answer(token, .syncGroup(response))
+            result.answer(token, response)
         } catch {
-            result.answer(token, .syncGroup(SyncGroupResponse { $0.errorCode = error.code }))
+            result.answer(token, SyncGroupResponse { $0.errorCode = error.code })
         }
     }
 

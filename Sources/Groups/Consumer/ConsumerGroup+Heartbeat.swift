@@ -12,7 +12,8 @@ package import WireProtocol
 extension ConsumerGroup {
     /// Decides a ConsumerGroupHeartbeat request. Returns the members if the group becomes a classic one; else nil.
     package mutating func heartbeat(
-        _ request: ConsumerGroupHeartbeatRequest, _ client: GroupClient, _ token: ReplyToken, _ context: GroupContext,
+        _ request: ConsumerGroupHeartbeatRequest, _ client: GroupClient, _ token: ReplyToken<ConsumerGroupHeartbeatResponse>,
+        _ context: GroupContext,
         _ result: inout GroupResult
     ) -> ClassicMembers? {
         let context = context.forGroup(id)
@@ -22,9 +23,9 @@ extension ConsumerGroup {
             }
             if request.memberEpoch < 0 { return try leave(request, token, context, &result) }
             let response = try processHeartbeat(request, client, context, &result)
-            result.answer(token, .consumerGroupHeartbeat(response))
+            result.answer(token, response)
         } catch {
-            result.answer(token, .consumerGroupHeartbeat(error.heartbeatResponse))
+            result.answer(token, error.heartbeatResponse)
         }
         return nil
     }

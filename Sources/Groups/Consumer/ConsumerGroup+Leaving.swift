@@ -12,7 +12,8 @@ import WireProtocol
 
 extension ConsumerGroup {
     mutating func leave(
-        _ request: ConsumerGroupHeartbeatRequest, _ token: ReplyToken, _ context: GroupContext, _ result: inout GroupResult
+        _ request: ConsumerGroupHeartbeatRequest, _ token: ReplyToken<ConsumerGroupHeartbeatResponse>, _ context: GroupContext,
+        _ result: inout GroupResult
     ) throws(GroupError) -> ClassicMembers? {
         var memberId = request.memberId
         if let instance = request.instanceId {
@@ -24,7 +25,7 @@ extension ConsumerGroup {
             $0.memberId = request.memberId
             $0.memberEpoch = request.memberEpoch
         }
-        result.answer(token, .consumerGroupHeartbeat(response))
+        result.answer(token, response)
         let isTemporary = request.memberEpoch == ConsumerGroupMember.leavingTemporarily && request.instanceId != nil
         history.record(.memberLeft, member: memberId, isTemporary ? "it left temporarily" : "it left", context.moment)
         if isTemporary {

@@ -93,7 +93,7 @@ extension ConsumerGroup {
     /// caller responds to the parked requests of the classic group with REBALANCE_IN_PROGRESS.
     package static func upgrading(
         _ groupId: String, _ classic: ClassicMembers, _ request: ConsumerGroupHeartbeatRequest, _ client: GroupClient,
-        _ token: ReplyToken, _ context: GroupContext, after history: GroupHistory = GroupHistory(),
+        _ token: ReplyToken<ConsumerGroupHeartbeatResponse>, _ context: GroupContext, after history: GroupHistory = GroupHistory(),
         _ result: inout GroupResult
     ) -> ConsumerGroup? {
         let settings = context.settings.forGroup(groupId, in: context.image)
@@ -109,7 +109,7 @@ extension ConsumerGroup {
             group.history = history
             group.history.record(.migrated, "from the classic protocol to the consumer protocol", context.moment)
             _ = group.heartbeat(request, client, token, context, &trial)
-            guard case .consumerGroupHeartbeat(let response)? = trial.replies.last?.reply,
+            guard let response = trial.reply(to: token),
                 !response.errorCode.isError
             else {
                 result.replies += trial.replies
@@ -120,7 +120,7 @@ extension ConsumerGroup {
             result.replies += trial.replies
             return group
         } catch {
-            result.answer(token, .consumerGroupHeartbeat(error.heartbeatResponse))
+            result.answer(token, error.heartbeatResponse)
             return nil
         }
     }

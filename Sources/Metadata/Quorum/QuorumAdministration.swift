@@ -4,6 +4,7 @@
 import Basics
 import Configuration
 import Environment
+import Peers
 import Raft
 package import WireProtocol
 

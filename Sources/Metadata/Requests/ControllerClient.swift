@@ -11,6 +11,7 @@ import Channel
 import ClusterImage
 import Controller
 package import Environment
+package import Peers
 import Raft
 package import WireProtocol
 
@@ -60,7 +61,7 @@ package final class ControllerClient {
 
     private let loop: any EventLoop
     let driver: MetadataDriver
-    package let peers: NodePeers
+    private let peers: NodePeers
     private let random: any RandomSource
     private var waiting: [Waiting] = []
     private var pendingRequests: [UInt64: PendingRequest] = [:]

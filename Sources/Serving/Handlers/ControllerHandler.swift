@@ -4,6 +4,7 @@
 import Basics
 import Environment
 package import Metadata
+import Operations
 package import WireProtocol
 
 package enum ControllerHandler {

@@ -4,6 +4,8 @@
 import Basics
 import ClusterImage
 import Controller
+import Coordinators
+import Peers
 import Replicas
 import Transactions
 import WireProtocol
@@ -55,15 +57,12 @@ enum AddPartitionsHandler {
         let id = transaction.transactionalId
         guard !id.isEmpty else { return then(result(transaction) { _ in .invalidRequest }) }
         guard !transaction.verifyOnly else {
-            return call.shard.confirmHere(partitions, in: id, producer, isNewProtocol: false) { codes in
+            return call.shard.transactions.confirmHere(partitions, in: id, producer, isNewProtocol: false) { codes in
                 then(result(transaction) { codes[$0] ?? .unknownServerError })
             }
         }
         let clientVersion: Int16 = call.version >= firstVersionOfNodes ? 2 : 0
-        call.shard.decideTransaction(id) { core, _, token, moment in
-            core.addPartitions(partitions, to: id, producer, clientVersion: clientVersion, token, moment)
-        } then: { outcome in
-            let code = call.code(of: outcome)
+        call.shard.transactions.add(partitions, to: id, producer, clientVersion: clientVersion) { code in
             then(result(transaction) { _ in call.version < firstVersionWithFenced ? code.forOldProducers : code })
         }
     }
@@ -102,7 +101,7 @@ enum AddPartitionsHandler {
 enum AddOffsetsHandler {
     /// The group may be the first one: its client looks for the coordinator only after this request.
     static func handle(_ request: AddOffsetsToTxnRequest, _ call: Call) {
-        call.shard.createIfMissing(.groups) { add(request, call) }
+        CoordinatorTopic.groups.createIfMissing(call.shard.context) { add(request, call) }
     }
 
     private static func add(_ request: AddOffsetsToTxnRequest, _ call: Call) {
@@ -111,28 +110,12 @@ enum AddOffsetsHandler {
             call.answer(AddOffsetsToTxnResponse { $0.errorCode = known })
         }
         guard !request.transactionalId.isEmpty else { return answer(.invalidRequest) }
-        guard let partition = call.shard.coordinatorPartition(of: request.groupId, .groups) else {
+        guard let partition = CoordinatorTopic.groups.partition(of: request.groupId, in: call.shard.view) else {
             return answer(.coordinatorNotAvailable)
         }
         let producer = ProducerIdentity(id: request.producerId, epoch: request.producerEpoch)
         call.waitsForOthers()
-        call.shard.decideTransaction(request.transactionalId) { core, _, token, moment in
-            core.addPartitions(
-                [TopicPartition(CoordinatorTopic.groups.name, partition)], to: request.transactionalId, producer, clientVersion: 0,
-                token, moment)
-        } then: {
-            answer(call.code(of: $0))
-        }
-    }
-}
-
-extension Call {
-    /// The error code of a decision about partitions.
-    fileprivate func code(of outcome: TransactionDriver.Outcome) -> ErrorCode {
-        switch outcome {
-        case .success(.added(let code)): code
-        case .success: .unknownServerError
-        case .failure(let error): error.code
-        }
+        let offsets = TopicPartition(CoordinatorTopic.groups.name, partition)
+        call.shard.transactions.add([offsets], to: request.transactionalId, producer, clientVersion: 0, then: answer)
     }
 }

@@ -2,6 +2,7 @@
 
 import Basics
 import Coordination
+import Coordinators
 import Groups
 import Metadata
 import Patterns
@@ -15,16 +16,13 @@ enum ListTransactionsHandler {
         guard pattern == nil || expression != nil else {
             return call.answer(ListTransactionsResponse { $0.errorCode = .invalidRegularExpression })
         }
-        call.shard.runOnAllCoordinators(TransactionCoordinator.self, { core, token, _ in core.list(token) }) { outcomes in
+        call.shard.transactions.askAll({ core, token, _ in core.list(token) }) { outcome in
             var response = ListTransactionsResponse()
             response.unknownStateFilters = request.stateFilters.filter { !TransactionState.isKnown($0) }
             var found: [ListedTransaction] = []
-            for outcome in outcomes {
-                switch outcome {
-                case .success(.listed(let part)): found += part
-                case .success, .failure(.notCoordinator): break
-                case .failure(let error): response.errorCode = error.code
-                }
+            switch outcome {
+            case .success(let parts): found = Array(parts.joined())
+            case .failure(let error): response.errorCode = error.code
             }
             guard !response.errorCode.isError else { return call.answer(response) }
             let now = call.shard.node.wallClock
@@ -67,12 +65,11 @@ enum DescribeTransactionsHandler {
         GroupResponseCollector<State>.collect(ids.count, call) { index in
             failed(ids[index], .invalidRequest)
         } request: { index, completion in
-            call.sendToCoordinator(TransactionCoordinator.self, of: ids[index]) { core, token, _ in
+            call.shard.transactions.ask(ids[index]) { core, token, _ in
                 core.describe(ids[index], token)
             } then: { outcome in
                 switch outcome {
-                case .success(.described(let state)): completion(state)
-                case .success: completion(failed(ids[index], .unknownServerError))
+                case .success(let state): completion(state)
                 case .failure(let error): completion(failed(ids[index], error.code))
                 }
             }

@@ -1,5 +1,6 @@
 // EndTxn: a producer commits or aborts its transaction.
 
+import Coordinators
 import Transactions
 import WireProtocol
 
@@ -18,12 +19,11 @@ enum EndTransactionHandler {
         guard !request.transactionalId.isEmpty else { return answer(EndTxnResponse { $0.errorCode = .invalidRequest }) }
         let isNewProtocol = call.version >= firstVersionWithNewProtocol
         call.waitsForOthers()
-        call.shard.decideTransaction(request.transactionalId) { core, freshId, token, moment in
+        call.shard.transactions.askWithProducerId(request.transactionalId) { core, freshId, token, moment in
             core.endTransaction(request, isNewProtocol: isNewProtocol, freshId: freshId, token, moment)
         } then: { outcome in
             switch outcome {
-            case .success(.end(let response)): answer(response)
-            case .success: call.failWithMismatchedResult()
+            case .success(let response): answer(response)
             case .failure(let error): answer(EndTxnResponse { $0.errorCode = error.code })
             }
         }

@@ -4,9 +4,10 @@
 import Basics
 import ClusterImage
 import Coordination
-import Environment
+import Coordinators
 import Groups
 import Log
+import Peers
 import Replicas
 import Transactions
 import WireProtocol
@@ -26,29 +27,30 @@ enum TransactionalOffsetsHandler {
         func refuse(_ code: ErrorCode) { answer(.error(parts.known, code)) }
         guard !parts.known.topics.isEmpty else { return answer(OffsetCommitResponse()) }
         guard !request.groupId.isEmpty else { return refuse(.invalidGroupId) }
-        guard let partition = call.shard.coordinatorPartition(of: request.groupId, .groups) else { return refuse(.notCoordinator) }
+        guard let partition = CoordinatorTopic.groups.partition(of: request.groupId, in: call.shard.view) else {
+            return refuse(.notCoordinator)
+        }
         let write = { (permit: UInt64?) in
             let transaction = OffsetTransaction(producerId: request.producerId, epoch: request.producerEpoch, permit: permit)
             commit(parts.known, in: transaction, call) { outcome in
                 switch outcome {
-                case .success(.offsetCommit(let response)): answer(response)
-                case .success: call.failWithMismatchedResult()
+                case .success(let response): answer(response)
                 case .failure(let error): refuse(error.code)
                 }
             }
         }
         call.waitsForOthers()
-        admit(request, partition, call) { admission in
+        let producer = ProducerIdentity(id: request.producerId, epoch: request.producerEpoch)
+        let isNew = call.version >= firstVersionWithNewProtocol
+        call.shard.groups.admitTransaction(of: producer, in: partition, isNewProtocol: isNew) { admission in
             switch admission {
             case .failure(let error): refuse(error.code)
             case .success(.fenced): refuse(.invalidProducerEpoch)
             case .success(.known): write(nil)
             case .success(.needsCoordinator(let permit)):
                 let offsets = TopicPartition(CoordinatorTopic.groups.name, partition)
-                let producer = ProducerIdentity(id: request.producerId, epoch: request.producerEpoch)
-                let isNew = call.version >= firstVersionWithNewProtocol
-                guard isNew || call.shard.verifiesTransactions else { return write(permit) }
-                call.shard.confirm([offsets], in: request.transactionalId, producer, isNewProtocol: isNew) { codes in
+                guard isNew || call.shard.transactions.verifiesPartitions else { return write(permit) }
+                call.shard.transactions.confirm([offsets], in: request.transactionalId, producer, isNewProtocol: isNew) { codes in
                     let code = codes[offsets] ?? .unknownServerError
                     if code == .none { write(permit) } else { refuse(code) }
                 }
@@ -56,36 +58,15 @@ enum TransactionalOffsetsHandler {
         }
     }
 
-    /// Asks the log of the offsets what the transaction needs there.
-    private static func admit(
-        _ request: TxnOffsetCommitRequest, _ partition: Int32, _ call: Call,
-        then: @escaping (Result<TransactionAdmission, CoordinatorError>) -> Void
-    ) {
-        let owner = call.shard.owner(of: partition)
-        let back = Confined(then, to: call.loop)
-        let isNew = call.version >= firstVersionWithNewProtocol
-        owner.confinement.post {
-            let admission: Result<TransactionAdmission, CoordinatorError>
-            do throws(CoordinatorError) {
-                admission = .success(
-                    try owner.value.groups.activeLog(partition).admitTransaction(
-                        of: request.producerId, epoch: request.producerEpoch, sequence: nil, isNewProtocol: isNew))
-            } catch {
-                admission = .failure(error)
-            }
-            back.confinement.post { back.value(admission) }
-        }
-    }
-
     private static func commit(
         _ request: OffsetCommitRequest, in transaction: OffsetTransaction, _ call: Call,
-        then: @escaping (GroupDriver.Outcome) -> Void
+        then: @escaping (Result<OffsetCommitResponse, CoordinatorError>) -> Void
     ) {
         var client = call.groupClient()
         // The version of OffsetCommit whose errors the client knows. Since version 9 they include those of KIP-848 groups.
         client.version = call.version >= firstVersionWithTopicIds ? 9 : 8
         let asked = client
-        call.sendToCoordinator(request.groupId) { core, token, moment in
+        call.askCoordinator(of: request.groupId) { core, token, moment in
             core.commitOffsets(request, in: transaction, asked, token, moment)
         } then: {
             then($0)

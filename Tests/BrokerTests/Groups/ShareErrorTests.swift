@@ -1,6 +1,6 @@
 // The errors that members of share groups get for a partition.
 
-import Sharing
+import Shares
 import Testing
 import WireProtocol
 

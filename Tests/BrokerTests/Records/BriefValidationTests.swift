@@ -4,10 +4,10 @@ import Basics
 import Bytes
 import ClusterImage
 import Configuration
+import Operations
 import Records
 import Replicas
 import Testing
-import WireProtocol
 
 @Suite struct BriefValidationTests {
     private func validator(_ settings: [String: String] = [:]) throws -> ProduceBatchValidator {
@@ -15,13 +15,13 @@ import WireProtocol
             topic: settings, brokerDynamic: [:], clusterDynamic: [:], node: try NodeConfiguration([]))
         let topic = TopicView(image: TopicImage(name: "t", id: Uuid(high: 1, low: 1)), configuration: configuration, replicas: [:])
         return ProduceBatchValidator(
-            topic, TopicPartition("t", 0), version: 9, now: Timestamp(milliseconds: now()))
+            topic, TopicPartition("t", 0), allowsZstd: true, now: Timestamp(milliseconds: now()))
     }
 
-    private func batch(_ value: ByteSlice, _ compression: CompressionType) throws -> RecordsField {
+    private func batch(_ value: ByteSlice, _ compression: CompressionType) throws -> ByteSlice {
         var builder = RecordBatchBuilder()
         builder.append(timestamp: Timestamp(milliseconds: now()), key: text("k"), value: value)
-        return .bytes(try builder.finish(compression))
+        return try builder.finish(compression)
     }
 
     private static let words = ByteSlice((0..<60_000).map { UInt8(truncatingIfNeeded: $0 * $0 >> 7) })
@@ -57,7 +57,7 @@ import WireProtocol
 
 extension ProduceBatchValidator {
     /// As the only batch of a request.
-    fileprivate func validateAlone(_ records: RecordsField) throws -> RecordBatch? {
+    fileprivate func validateAlone(_ records: ByteSlice) throws -> RecordBatch? {
         var budget = ProduceBatchValidator.briefBytesMax
         return try validateBriefly(records, budget: &budget)
     }

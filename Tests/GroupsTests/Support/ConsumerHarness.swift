@@ -41,9 +41,9 @@ final class ConsumerHarness {
         return GroupClient(id: id, host: "/127.0.0.1", version: version, newMemberId: Uuid(high: 9, low: newIds))
     }
 
-    func token() -> ReplyToken {
+    func token() -> RequestNumber {
         tokens += 1
-        return ReplyToken(tokens)
+        return RequestNumber(tokens)
     }
 
     /// Sends one heartbeat and takes its answer.
@@ -54,10 +54,10 @@ final class ConsumerHarness {
         if request.groupId.isEmpty { request.groupId = "g" }
         var step = GroupResult()
         let token = token()
-        classic = group.heartbeat(request, self.client(version, client), token, context, &step) ?? classic
+        classic = group.heartbeat(request, self.client(version, client), ReplyToken(token), context, &step) ?? classic
         records += step.records
-        #expect(step.replies.map(\.token) == [token])
-        guard case .consumerGroupHeartbeat(let response)? = step.replies.first?.reply else {
+        #expect(step.replies.map(\.request) == [token])
+        guard let response = step.replies.first?.content as? ConsumerGroupHeartbeatResponse else {
             return ConsumerGroupHeartbeatResponse { $0.errorCode = .unknownServerError }
         }
         if response.errorCode.isError { #expect(step.records.isEmpty, "a refusal leaves no record") }

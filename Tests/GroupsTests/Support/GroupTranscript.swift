@@ -54,7 +54,7 @@ final class GroupTranscript {
         let id = isBack ? "" : ids[name] ?? ""
         step("\(name): JoinGroup" + (instance.map { ", group.instance.id \($0)" } ?? "") + (id.isEmpty ? ", no member id" : "")) {
             let token = coordinator.join("g", id, instance: instance)
-            guard case .joinGroup(let response)? = coordinator.replies[token], ids[name] != response.memberId else {
+            guard let response = coordinator.replies[token] as? JoinGroupResponse, ids[name] != response.memberId else {
                 return known(name, instance)
             }
             learn(response.memberId, name)
@@ -110,7 +110,7 @@ final class GroupTranscript {
             }
             let token = coordinator.token()
             coordinator.take(
-                coordinator.core.consumerGroupHeartbeat(request, coordinator.client(1), token, coordinator.moment))
+                coordinator.core.consumerGroupHeartbeat(request, coordinator.client(1), ReplyToken(token), coordinator.moment))
         }
     }
 
@@ -149,20 +149,20 @@ final class GroupTranscript {
         }
     }
 
-    private func summary(of reply: GroupReply) -> String {
+    private func summary(of reply: any Sendable) -> String {
         switch reply {
-        case .joinGroup(let response):
+        case let response as JoinGroupResponse:
             guard response.errorCode == .none else { return "\(response.errorCode)" }
             let members = response.members.isEmpty ? "" : ", members" + response.members.map { " \(name($0.memberId))" }.joined()
             return "generation \(response.generationId), leader \(name(response.leader))\(members)"
                 + (response.skipAssignment ? ", skips the assignment" : "")
-        case .syncGroup(let response):
+        case let response as SyncGroupResponse:
             guard response.errorCode == .none else { return "\(response.errorCode)" }
             return "assignment \(String(decoding: response.assignment.array, as: UTF8.self))"
-        case .heartbeat(let response): return "\(response.errorCode)"
-        case .leaveGroup(let response): return response.members.map { "\($0.errorCode)" }.joined(separator: ", ")
-        case .offsetCommit(let response): return response.topics.flatMap(\.partitions).map { "\($0.errorCode)" }.joined()
-        case .consumerGroupHeartbeat(let response):
+        case let response as HeartbeatResponse: return "\(response.errorCode)"
+        case let response as LeaveGroupResponse: return response.members.map { "\($0.errorCode)" }.joined(separator: ", ")
+        case let response as OffsetCommitResponse: return response.topics.flatMap(\.partitions).map { "\($0.errorCode)" }.joined()
+        case let response as ConsumerGroupHeartbeatResponse:
             guard response.errorCode == .none else { return "\(response.errorCode)" }
             let assignment = response.assignment.map { ", assignment \(list($0.topicPartitions.flatMap(\.partitions)))" } ?? ""
             return "member epoch \(response.memberEpoch)\(assignment)"

@@ -18,8 +18,12 @@ extension TestCoordinator {
             $0.subscribedTopicNames = topics
         }
         let token = token()
-        take(core.shareGroupHeartbeat(request, client(1, member), token, moment))
-        guard case .shareGroupHeartbeat(let response, let initialization)? = replies[token.number] else {
+        take(core.shareGroupHeartbeat(request, client(1, member), ReplyToken(token), moment))
+        guard
+            let (response, initialization) = (replies[token.number] as? ShareHeartbeatReply).map({
+                ($0.response, $0.initialization)
+            })
+        else {
             preconditionFailure("a heartbeat has its response when its records are committed")
         }
         return (response, initialization)
@@ -29,7 +33,7 @@ extension TestCoordinator {
     func begin(_ initialization: ShareInitialization?, former: Int32? = nil) {
         guard let initialization else { return }
         let done = former == nil ? initialization.starts.mapValues { Set($0.keys) } : [:]
-        take(core.endShareInitialization(initialization, done: done, former: former, token(), moment))
+        take(core.endShareInitialization(initialization, done: done, former: former, ReplyToken(token()), moment))
     }
 
     /// Lets members send heartbeats until nothing changes. Returns what each has.

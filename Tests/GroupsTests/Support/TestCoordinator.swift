@@ -32,7 +32,7 @@ final class TestCoordinator {
     /// All that was written, in order.
     var log: [GroupRecord] = []
     /// Replies by the number of their request.
-    private(set) var replies: [UInt64: GroupReply] = [:]
+    private(set) var replies: [UInt64: any Sendable] = [:]
     /// Requests whose replies wait for no commit.
     private(set) var immediate: Set<UInt64> = []
     private var tokens: UInt64 = 0
@@ -70,10 +70,10 @@ final class TestCoordinator {
             core.recorded(in: batch)
         }
         if commits { core.committed(upTo: batch) }
-        if step.isImmediate { immediate.formUnion(step.replies.map(\.token.number)) }
+        if step.isImmediate { immediate.formUnion(step.replies.map(\.request.number)) }
         for answer in step.replies {
-            precondition(replies[answer.token.number] == nil, "a request is answered once")
-            replies[answer.token.number] = answer.reply
+            precondition(replies[answer.request.number] == nil, "a request is answered once")
+            replies[answer.request.number] = answer.content
         }
     }
 
@@ -84,9 +84,9 @@ final class TestCoordinator {
         return GroupClient(id: id, host: "/127.0.0.1", version: version, newMemberId: Uuid(high: 0, low: ids))
     }
 
-    func token() -> ReplyToken {
+    func token() -> RequestNumber {
         tokens += 1
-        return ReplyToken(tokens)
+        return RequestNumber(tokens)
     }
 
     /// Lets time pass, and what is due happen, each at its time.
@@ -140,12 +140,12 @@ final class TestCoordinator {
             }
         }
         let token = token()
-        take(core.joinGroup(request, client(version), token, moment))
+        take(core.joinGroup(request, client(version), ReplyToken(token), moment))
         return token.number
     }
 
     func joined(_ number: UInt64) -> JoinGroupResponse? {
-        guard case .joinGroup(let response) = replies[number] else { return nil }
+        guard let response = replies[number] as? JoinGroupResponse else { return nil }
         return response
     }
 
@@ -171,12 +171,12 @@ final class TestCoordinator {
             }
         }
         let token = token()
-        take(core.syncGroup(request, token, moment))
+        take(core.syncGroup(request, ReplyToken(token), moment))
         return token.number
     }
 
     func synced(_ number: UInt64) -> SyncGroupResponse? {
-        guard case .syncGroup(let response) = replies[number] else { return nil }
+        guard let response = replies[number] as? SyncGroupResponse else { return nil }
         return response
     }
 
@@ -188,8 +188,8 @@ final class TestCoordinator {
             $0.groupInstanceId = instance
         }
         let token = token()
-        take(core.heartbeat(request, token, moment))
-        guard case .heartbeat(let response) = replies[token.number] else { return TestCoordinator.unanswered }
+        take(core.heartbeat(request, ReplyToken(token), moment))
+        guard let response = replies[token.number] as? HeartbeatResponse else { return TestCoordinator.unanswered }
         return response.errorCode
     }
 
@@ -204,8 +204,8 @@ final class TestCoordinator {
             }
         }
         let token = token()
-        take(core.leaveGroup(request, client(5), token, moment))
-        guard case .leaveGroup(let response) = replies[token.number] else { return [] }
+        take(core.leaveGroup(request, client(5), ReplyToken(token), moment))
+        guard let response = replies[token.number] as? LeaveGroupResponse else { return [] }
         return response.members.map(\.errorCode)
     }
 
@@ -219,8 +219,8 @@ final class TestCoordinator {
 
     func describe(_ group: String = "g") -> DescribeGroupsResponse.DescribedGroup? {
         let token = token()
-        take(core.describeGroup(group, client(6), token, moment))
-        guard case .describeGroup(let described) = replies[token.number] else { return nil }
+        take(core.describeGroup(group, client(6), ReplyToken(token), moment))
+        guard let described = replies[token.number] as? DescribeGroupsResponse.DescribedGroup else { return nil }
         return described
     }
 
@@ -251,8 +251,8 @@ final class TestCoordinator {
             ]
         }
         let token = token()
-        take(core.commitOffsets(request, client(version), token, moment))
-        guard case .offsetCommit(let response) = replies[token.number] else { return TestCoordinator.unanswered }
+        take(core.commitOffsets(request, client(version), ReplyToken(token), moment))
+        guard let response = replies[token.number] as? OffsetCommitResponse else { return TestCoordinator.unanswered }
         return response.topics.first?.partitions.first?.errorCode ?? TestCoordinator.unanswered
     }
 
@@ -270,8 +270,8 @@ final class TestCoordinator {
             ]
         }
         let token = token()
-        take(core.fetchOffsets(request, requiresStable: stable, token, moment))
-        guard case .offsetFetch(let response) = replies[token.number],
+        take(core.fetchOffsets(request, requiresStable: stable, ReplyToken(token), moment))
+        guard let response = replies[token.number] as? OffsetFetchResponse.OffsetFetchResponseGroup,
             let found = response.topics.first?.partitions.first
         else { return nil }
         return found.errorCode == .none ? "\(found.committedOffset)" : found.errorCode.description
@@ -288,8 +288,8 @@ final class TestCoordinator {
             ]
         }
         let token = token()
-        take(core.deleteOffsets(request, client(), token, moment))
-        guard case .offsetDelete(let response) = replies[token.number] else { return nil }
+        take(core.deleteOffsets(request, client(), ReplyToken(token), moment))
+        guard let response = replies[token.number] as? OffsetDeleteResponse else { return nil }
         return (response.errorCode, response.topics.first?.partitions.first?.errorCode)
     }
 }

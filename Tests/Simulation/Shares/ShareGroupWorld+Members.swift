@@ -13,9 +13,9 @@ extension ShareGroupWorld {
     // MARK: The coordinator
 
     /// Lets the coordinator decide. Nil if it dies before its records are committed.
-    func decide(_ body: (inout GroupCoordinator, ReplyToken, Moment) -> GroupResult) -> GroupReply? {
-        let (token, moment) = (token(), moment)
-        var replies = coordinator.request(token, moment) { body(&$0, token, moment) }
+    func decide<Reply>(_ body: (inout GroupCoordinator, ReplyToken<Reply>, Moment) -> GroupResult) -> Reply? {
+        let (token, moment): (ReplyToken<Reply>, Moment) = (token(), moment)
+        var replies = coordinator.request(token.request, moment) { body(&$0, token, moment) }
         if chance(2) {
             // Some batches are written, and the others are not.
             let batches = coordinator.takeBatches()
@@ -24,12 +24,12 @@ extension ShareGroupWorld {
             return nil
         }
         replies += commit()
-        return replies.first { $0.token == token }?.reply
+        return replies.first { $0.request == token.request }?.value()
     }
 
     /// Writes and commits what was decided.
-    func commit() -> [PartitionCoordinator<GroupCoordinator>.AddressedReply] {
-        var replies: [PartitionCoordinator<GroupCoordinator>.AddressedReply] = []
+    func commit() -> [AddressedReply] {
+        var replies: [AddressedReply] = []
         for batch in coordinator.takeBatches() {
             log += batch.records
             replies += coordinator.committed(upTo: batch.number)
@@ -65,10 +65,10 @@ extension ShareGroupWorld {
         let client = GroupClient(id: member.name, host: "/127.0.0.1", version: 1, newMemberId: .zero)
         members[index].lostCount += 1
         let reply = decide { core, token, moment in core.shareGroupHeartbeat(request, client, token, moment) }
-        guard case .shareGroupHeartbeat(let response, let initialization)? = reply else { return }
-        if let initialization { begin(initialization, isReset: false) }
+        guard let reply else { return }
+        if let initialization = reply.initialization { begin(initialization, isReset: false) }
         guard !chance(3) else { return record("\(member.name) gets no response") }
-        handle(response, index)
+        handle(reply.response, index)
     }
 
     private func handle(_ response: ShareGroupHeartbeatResponse, _ index: Int) {
@@ -129,5 +129,5 @@ extension ShareGroupWorld {
 
 extension ShareStateResult {
     /// The reply to the only request. What the coordinator has decided counts as committed.
-    var reply: ShareStateReply? { replies.first?.reply }
+    var reply: ShareStateReply? { replies.first?.value() }
 }

@@ -87,9 +87,9 @@ package final class ShareGroupWorld {
         trace.append(line)
     }
 
-    func token() -> ReplyToken {
+    func token<Reply>() -> ReplyToken<Reply> {
         tokens += 1
-        return ReplyToken(tokens)
+        return ReplyToken(RequestNumber(tokens))
     }
 
     // MARK: The course of a world

@@ -92,7 +92,7 @@ extension ShareGroupWorld {
             core.endShareInitialization(initialization, done: done, former: former, token, moment)
         }
         // Otherwise the operator gets an error.
-        guard work.isReset, reply == .shareChange(.none, nil) else { return }
+        guard work.isReset, reply == ShareChange(code: .none) else { return }
         for (key, start) in work.starts where work.codes[key] == ErrorCode.none {
             let known = states.states[key]?.state.startOffset ?? -1
             if known < start ?? -1 { violate("\(key) was reset to \(start ?? -1), and is at \(known)") }
@@ -111,7 +111,7 @@ extension ShareGroupWorld {
             core.alterShareOffsets(
                 ShareGroupWorld.group, [topic.id: Dictionary(uniqueKeysWithValues: starts)], token, moment)
         }
-        if case .shareChange(.none, let initialization?)? = reply { begin(initialization, isReset: true) }
+        if let initialization = reply?.initialization { begin(initialization, isReset: true) }
     }
 
     /// Deletes the states of a topic, or the whole group.
@@ -128,7 +128,7 @@ extension ShareGroupWorld {
             placed.subtract(keys)
             return forget(topics ?? Set(image.topics.keys))
         }
-        guard case .shareDeletion(.none, let partitions) = reply else { return }
+        guard case .needsDeletionOfStates(let partitions) = reply else { return }
         let keys = partitions.flatMap { topic, numbers in numbers.map { (key: key(topic, $0), start: Int64?.none) } }
         record("\(keys.count) states are deleted\(all ? ", and the group" : "")")
         var work = ShareStateWork(keys.sorted { $0.key < $1.key }, node: node, since: now)

@@ -1,6 +1,7 @@
 // JoinGroup, SyncGroup, Heartbeat and LeaveGroup: the requests of members of classic groups to their coordinator.
 
 import Coordination
+import Coordinators
 import Groups
 import WireProtocol
 
@@ -10,12 +11,11 @@ enum JoinGroupHandler {
 
     static func handle(_ request: JoinGroupRequest, _ call: Call) {
         let client = call.groupClient(isNew: request.memberId.isEmpty)
-        call.sendToCoordinator(request.groupId, waitsForMembers: true) { core, token, moment in
+        call.askCoordinator(of: request.groupId, waitsForMembers: true) { core, token, moment in
             core.joinGroup(request, client, token, moment)
         } then: { outcome in
             switch outcome {
-            case .success(.joinGroup(let response)): respond(response, call)
-            case .success: call.failWithMismatchedResult()
+            case .success(let response): respond(response, call)
             case .failure(let error): respond(.error(request.memberId, error.code), call)
             }
         }
@@ -36,12 +36,11 @@ enum SyncGroupHandler {
         if call.version >= firstVersionWithProtocolName, request.protocolType == nil || request.protocolName == nil {
             return call.answer(SyncGroupResponse { $0.errorCode = .inconsistentGroupProtocol })
         }
-        call.sendToCoordinator(request.groupId, waitsForMembers: true) { core, token, moment in
+        call.askCoordinator(of: request.groupId, waitsForMembers: true) { core, token, moment in
             core.syncGroup(request, token, moment)
         } then: { outcome in
             switch outcome {
-            case .success(.syncGroup(let response)): call.answer(response)
-            case .success: call.failWithMismatchedResult()
+            case .success(let response): call.answer(response)
             // The coordinator has lost the rebalance, so all members must join again. Most clients do not expect
             // COORDINATOR_LOAD_IN_PROGRESS here.
             case .failure(.loading): call.answer(SyncGroupResponse { $0.errorCode = .rebalanceInProgress })
@@ -53,13 +52,11 @@ enum SyncGroupHandler {
 
 enum HeartbeatHandler {
     static func handle(_ request: HeartbeatRequest, _ call: Call) {
-        call.sendToCoordinator(request.groupId) { core, token, moment in
+        call.askCoordinator(of: request.groupId) { core, token, moment in
             core.leasedHeartbeat(request, token, moment)
         } then: { outcome in
             switch outcome {
-            case .success(.heartbeat(let response)): call.answer(response)
-            case .success(.leased(.heartbeat(let response), let lease)): call.answer(response, repeatedBy: lease)
-            case .success: call.failWithMismatchedResult()
+            case .success(let reply): call.answer(reply.response, repeatedBy: reply.lease)
             // The sessions of the members begin when the group is loaded, so no member can have missed a heartbeat yet.
             case .failure(.loading): call.answer(HeartbeatResponse())
             case .failure(let error): call.answer(HeartbeatResponse { $0.errorCode = error.code })
@@ -71,12 +68,11 @@ enum HeartbeatHandler {
 enum LeaveGroupHandler {
     static func handle(_ request: LeaveGroupRequest, _ call: Call) {
         let client = call.groupClient()
-        call.sendToCoordinator(request.groupId) { core, token, moment in
+        call.askCoordinator(of: request.groupId) { core, token, moment in
             core.leaveGroup(request, client, token, moment)
         } then: { outcome in
             switch outcome {
-            case .success(.leaveGroup(let response)): call.answer(response)
-            case .success: call.failWithMismatchedResult()
+            case .success(let response): call.answer(response)
             case .failure(let error): call.answer(LeaveGroupResponse { $0.errorCode = error.code })
             }
         }

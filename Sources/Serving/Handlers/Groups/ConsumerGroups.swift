@@ -2,6 +2,7 @@
 
 import ClusterImage
 import Configuration
+import Coordinators
 import Groups
 import Metadata
 import Replicas
@@ -19,13 +20,11 @@ enum ConsumerGroupHeartbeatHandler {
     static func handle(_ request: ConsumerGroupHeartbeatRequest, _ call: Call) {
         guard call.servesConsumerGroups else { return fail(.unsupportedVersion, call) }
         let client = call.groupClient(isNew: request.memberId.isEmpty)
-        call.sendToCoordinator(request.groupId) { core, token, moment in
+        call.askCoordinator(of: request.groupId) { core, token, moment in
             core.leasedHeartbeat(request, client, token, moment)
         } then: { outcome in
             switch outcome {
-            case .success(.consumerGroupHeartbeat(let response)): call.answer(response)
-            case .success(.leased(.consumerGroupHeartbeat(let response), let lease)): call.answer(response, repeatedBy: lease)
-            case .success: call.failWithMismatchedResult()
+            case .success(let reply): call.answer(reply.response, repeatedBy: reply.lease)
             case .failure(let error): fail(error.code, call)
             }
         }
@@ -47,14 +46,13 @@ enum ConsumerGroupDescribeHandler {
         } request: { index, add in
             let groupId = request.groupIds[index]
             guard isServed else { return add(failed(groupId, .unsupportedVersion)) }
-            call.sendToCoordinator(groupId) { core, token, moment in
+            call.askCoordinator(of: groupId) { core, token, moment in
                 core.describeConsumerGroup(groupId, token, moment)
             } then: { outcome in
                 switch outcome {
-                case .success(.consumerGroupDescribe(var described)):
+                case .success(var described):
                     if !described.errorCode.isError { described.authorizedOperations = operations }
                     add(described)
-                case .success: call.failWithMismatchedResult()
                 case .failure(let error): add(failed(groupId, error.code))
                 }
             }

@@ -1,24 +1,18 @@
 // ListGroups and DescribeGroups: the coordinator of each group handles its part of the request.
 
 import Coordination
+import Coordinators
 import Groups
 import WireProtocol
 
 enum ListGroupsHandler {
     static func handle(_ request: ListGroupsRequest, _ call: Call) {
-        call.shard.runOnAllCoordinators(GroupCoordinator.self, { core, token, moment in core.listGroups(request, token, moment) }) {
-            outcomes in
-            var response = ListGroupsResponse()
-            for outcome in outcomes {
-                switch outcome {
-                case .success(.listGroups(let part)): response.groups += part.groups
-                case .success, .failure(.notCoordinator): break
-                case .failure(let error): response.errorCode = error.code
-                }
+        call.shard.groups.askAll({ $0.listGroups(request, $1, $2) }) { outcome in
+            switch outcome {
+            case .success(let parts):
+                call.answer(ListGroupsResponse { $0.groups = parts.flatMap(\.groups).sorted { $0.groupId < $1.groupId } })
+            case .failure(let error): call.answer(ListGroupsResponse { $0.errorCode = error.code })
             }
-            if response.errorCode.isError { response.groups = [] }
-            response.groups.sort { $0.groupId < $1.groupId }
-            call.answer(response)
         }
     }
 }
@@ -33,14 +27,13 @@ enum DescribeGroupsHandler {
             failed(request.groups[index], .invalidRequest)
         } request: { index, add in
             let groupId = request.groups[index]
-            call.sendToCoordinator(groupId) { core, token, moment in
+            call.askCoordinator(of: groupId) { core, token, moment in
                 core.describeGroup(groupId, client, token, moment)
             } then: { outcome in
                 switch outcome {
-                case .success(.describeGroup(var described)):
+                case .success(var described):
                     if !described.errorCode.isError { described.authorizedOperations = operations }
                     add(described)
-                case .success: call.failWithMismatchedResult()
                 case .failure(let error): add(failed(groupId, error.code))
                 }
             }

@@ -3,8 +3,11 @@
 
 import Basics
 import ClusterImage
+import Coordinators
 import Environment
 import Metadata
+import Operations
+import Peers
 import Replicas
 import Shares
 import WireProtocol
@@ -41,7 +44,7 @@ enum FindCoordinatorHandler {
         guard let type = KeyType(rawValue: request.keyType), let topic = type.topic, missingFeature(type, call) == nil else {
             return respond(request, call)
         }
-        call.shard.createIfMissing(topic) { respond(request, call) }
+        topic.createIfMissing(call.shard.context) { respond(request, call) }
     }
 
     private static func respond(_ request: FindCoordinatorRequest, _ call: Call) {
@@ -95,10 +98,8 @@ enum FindCoordinatorHandler {
     }
 
     private static func coordinator(of key: String, _ topic: CoordinatorTopic, _ call: Call) -> Found {
-        let view = call.shard.view
-        guard let number = call.shard.coordinatorPartition(of: key, topic),
-            let partition = view.topic(topic.name)?.image.partitions[number],
-            let broker = view.image.brokers[partition.leader], !broker.isFenced,
+        guard let id = call.shard.context.peers.coordinator(of: key, in: topic), let broker = call.shard.view.image.brokers[id],
+            !broker.isFenced,
             let endpoint = call.shard.server.endpoint(of: broker, for: call.context)
         else { return Found(code: .coordinatorNotAvailable) }
         return Found(node: broker.id.rawValue, host: endpoint.host, port: Int32(truncatingIfNeeded: endpoint.port))

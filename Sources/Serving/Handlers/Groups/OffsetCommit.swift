@@ -2,6 +2,7 @@
 
 import Basics
 import ClusterImage
+import Coordinators
 import Groups
 import Replicas
 import WireProtocol
@@ -14,12 +15,11 @@ enum OffsetCommitHandler {
         let parts = CommitParts(request, usesIds: call.version >= firstVersionWithTopicIds, call.shard.view)
         let (commit, client) = (parts.known, call.groupClient())
         guard !commit.topics.isEmpty else { return call.answer(parts.complete(OffsetCommitResponse())) }
-        call.sendToCoordinator(request.groupId) { core, token, moment in
+        call.askCoordinator(of: request.groupId) { core, token, moment in
             core.commitOffsets(commit, client, token, moment)
         } then: { outcome in
             switch outcome {
-            case .success(.offsetCommit(let response)): call.answer(parts.complete(response))
-            case .success: call.failWithMismatchedResult()
+            case .success(let response): call.answer(parts.complete(response))
             case .failure(let error): call.answer(parts.complete(.error(commit, error.code)))
             }
         }
@@ -92,12 +92,11 @@ enum OffsetDeleteHandler {
         }
         let asked = known
         let client = call.groupClient()
-        call.sendToCoordinator(request.groupId) { core, token, moment in
+        call.askCoordinator(of: request.groupId) { core, token, moment in
             core.deleteOffsets(asked, client, token, moment)
         } then: { outcome in
             switch outcome {
-            case .success(.offsetDelete(let response)): respond(response, unknown, call)
-            case .success: call.failWithMismatchedResult()
+            case .success(let response): respond(response, unknown, call)
             case .failure(let error): call.answer(OffsetDeleteResponse { $0.errorCode = error.code })
             }
         }

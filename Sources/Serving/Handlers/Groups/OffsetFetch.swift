@@ -11,6 +11,7 @@
 import Authorization
 import Basics
 import Coordination
+import Coordinators
 import Groups
 import Replicas
 import WireProtocol
@@ -63,15 +64,14 @@ enum OffsetFetchHandler {
             }
         }
         let named = known
-        call.sendToCoordinator(requested.groupId) { core, token, moment in
+        call.askCoordinator(of: requested.groupId) { core, token, moment in
             core.fetchOffsets(named, requiresStable: requiresStable, token, moment)
         } then: { outcome in
             switch outcome {
-            case .success(.offsetFetch(var found)):
+            case .success(var found):
                 if call.version >= firstVersionWithTopicIds { found.topics.removeAll { $0.topicId == .zero } }
                 if !found.errorCode.isError { found.topics = unknownTopics + found.topics }
                 then(found)
-            case .success: call.failWithMismatchedResult()
             case .failure(let error): then(failed(requested, error, call.version))
             }
         }

@@ -4,25 +4,26 @@ import Basics
 import Environment
 import Log
 import Metadata
+import Operations
 import Replicas
 import Replication
-import WireProtocol
 
-extension FetchOperation {
+extension FetchHandler {
     /// Records that `follower` has all records below the offsets that it fetches. Called once for each request, since a parked
     /// request says nothing new.
-    func recordFollowerProgress(_ follower: NodeId) {
+    func recordFollowerProgress(_ follower: NodeId, brokerEpoch: Int64) {
         let replicas = shard.replicas
         let view = shard.view
-        let brokerEpoch = call.version >= 15 ? request.replicaState.replicaEpoch : -1
         let eligibleEpoch = view.eligibleEpoch(of: follower)
         for (key, state) in partitions {
             guard let replica = topic(of: state)?.replicas[state.partition], let epoch = replica.leaderEpoch,
-                state.currentLeaderEpoch < 0 || state.currentLeaderEpoch == epoch.rawValue
+                state.position.leaderEpoch.rawValue < 0 || state.position.leaderEpoch == epoch
             else { continue }
             // The offset proves nothing if it lies outside this log, or if the follower's log differs from it.
-            let offset = Offset(state.fetchOffset)
-            guard offset >= replica.log.startOffset, offset <= replica.log.endOffset, replica.divergence(state) == nil else {
+            let offset = state.position.offset
+            guard offset >= replica.log.startOffset, offset <= replica.log.endOffset,
+                replica.divergence(from: state.position) == nil
+            else {
                 continue
             }
             let fetch = ReplicaFetch(
@@ -32,8 +33,8 @@ extension FetchOperation {
             case .success(let mayJoin): if mayJoin { replicas.proposeInSyncChange(replica, view.eligibleEpochs) }
             case .failure(.unknownReplica):
                 // The follower may already know an assignment that this node does not know yet.
-                followerErrors[key] = state.currentLeaderEpoch >= 0 ? .unknownLeaderEpoch : .notLeaderOrFollower
-            case .failure(.stale), .failure(.notLeader): followerErrors[key] = .notLeaderOrFollower
+                followerErrors[key] = state.position.leaderEpoch.rawValue >= 0 ? .futureLeaderEpoch : .notLeader
+            case .failure(.stale), .failure(.notLeader): followerErrors[key] = .notLeader
             }
         }
     }
@@ -48,14 +49,14 @@ extension FetchOperation {
     }
 
     /// Returns the result for a throttled follower. Nothing wakes its request: it gets records when it fetches again.
-    func throttledResult(_ state: FetchSessionPartition, _ replica: Partition) -> PartitionFetchResult {
-        var result = PartitionFetchResult(state, withoutRecordsOf: replica)
-        if let diverging = replica.divergence(state) { result.data.divergingEpoch = diverging }
+    func throttledResult(_ replica: Partition, _ position: ReadPosition) -> PartitionRead {
+        var result = PartitionRead(withoutRecordsOf: replica)
+        result.divergence = replica.divergence(from: position)
         return result
     }
 
     /// Counts the bytes that throttled replicas get, in sync or not.
-    func countThrottled(_ results: [PartitionFetchResult]) {
+    func countThrottled(_ results: [PartitionRead]) {
         let replicas = shard.replicas
         let bytes = zip(partitions, results).reduce(0) { bytes, entry in
             let ((_, state), result) = entry

@@ -1,61 +1,53 @@
-// Fetch: reads record batches below the high watermark. A request that finds fewer bytes than the client asked for is parked
-// until a partition has more, or until its time is up.
-//
-// `FetchSessions` says which partitions a request reads, `FetchReader` reads them, and `Fetch+Followers` has what only fetches
-// of followers need.
+// Fetch: tells a `ReadOperation` what to read, and makes the response of its results. `FetchSessions` says which partitions a request reads,
+// and `Fetch+Followers` has what only fetches of followers need.
 
 import Access
 import Authorization
 import Basics
+import Bytes
 import ClusterImage
 import Environment
 import Log
 import Metadata
 import Monitoring
+import Operations
 import Replicas
 import Replication
 import WireProtocol
 
 /// One Fetch request in flight. Owner: the loop of its connection.
-final class FetchOperation {
-    private enum State {
-        /// Parked, or in a read on the loop.
-        case waiting
-        /// The pool reads. `isLast`: the read completes the request, however little it finds.
-        case readingOnPool(isLast: Bool)
-        case complete
-    }
-
-    let request: FetchRequest
+final class FetchHandler: ReadClient {
     let call: Call
     /// Whether the client names topics by id.
-    let usesTopicIds: Bool
+    private let usesTopicIds: Bool
     /// The broker that fetches as a follower; nil for a consumer.
-    let follower: NodeId?
+    private let follower: NodeId?
     /// Errors of partitions whose leader rejected the follower's progress.
-    var followerErrors: [PartitionKey: ErrorCode] = [:]
+    var followerErrors: [PartitionKey: PartitionError] = [:]
     private let requested: RequestedPartitions
-    /// Bytes that the response may have.
-    private let bytesMax: Int
-    /// End of the time that the client lets the request wait.
-    private let deadline: Instant
-    private var timer: TimerToken?
-    private var highWatermarkTimer: TimerToken?
-    /// A higher high watermark completes the fetch of a follower from now on, also without records.
-    private var sendsHighWatermark = false
-    private var watches: [(partition: Partition, token: Partition.WatchToken)] = []
-    private var state = State.waiting
+    /// The rack of a consumer; empty if it names none.
+    private let rack: String
 
-    static func start(_ request: FetchRequest, _ call: Call) {
+    static func handle(_ request: FetchRequest, _ call: Call) {
+        let fetch: FetchHandler
         do throws(FetchSessionError) {
-            let operation = try FetchOperation(request, call)
-            if let follower = operation.follower, call.access?.allows(.clusterAction, .cluster) ?? true {
-                operation.recordFollowerProgress(follower)
-            }
-            operation.read(isLast: request.maxWaitMs <= 0)
+            fetch = try FetchHandler(request, call)
         } catch {
-            call.answer(FetchResponse { $0.errorCode = error.code })
+            return call.answer(FetchResponse { $0.errorCode = error.code })
         }
+        var bytesMax = min(Int(max(0, request.maxBytes)), call.shard.limits.fetchBytesMax)
+        var limit: PartitionReader.Limit = request.isolationLevel == 1 ? .lastStable : .highWatermark
+        if let follower = fetch.follower {
+            (call.kind, limit) = (.replication, .logEnd)
+            if call.access?.allows(.clusterAction, .cluster) ?? true {
+                fetch.recordFollowerProgress(follower, brokerEpoch: call.version >= 15 ? request.replicaState.replicaEpoch : -1)
+            }
+        } else {
+            bytesMax = min(bytesMax, call.fetchBytesMax)
+        }
+        ReadOperation.start(
+            call.shard.context, for: call, fetch, limit: limit, bytesMin: Int(request.minBytes), bytesMax: bytesMax,
+            waitMs: request.maxWaitMs)
     }
 
     private init(_ request: FetchRequest, _ call: Call) throws(FetchSessionError) {
@@ -63,145 +55,44 @@ final class FetchOperation {
         usesTopicIds = call.version >= 13
         let replica = call.version >= 15 ? request.replicaState.replicaId : request.replicaId
         follower = replica < 0 ? nil : NodeId(replica)
-        deadline = call.loop.now + .milliseconds(Int64(max(0, request.maxWaitMs)))
+        rack = follower == nil ? request.rackId : ""
         requested = try call.shard.sessions.partitions(
             of: request, version: call.version, isFollower: follower != nil, now: call.loop.now,
             call.shard.node.environment.random)
-        if follower != nil { call.kind = .replication }
-        bytesMax = min(
-            Int(max(0, request.maxBytes)), call.shard.limits.fetchBytesMax, follower == nil ? call.fetchBytesMax : .max)
-        // The last use of the request, which is not copied then.
-        self.request = request
     }
 
     var shard: Shard { call.shard }
-    /// Whether the client may read the partition, or replicate it.
-    private func isAllowed(_ state: FetchSessionPartition, _ access: ClientAccess?) -> Bool {
-        guard let access, let name = usesTopicIds ? topic(of: state)?.name : state.topicName else { return true }
-        return access.allowsFetch(from: name, isFollower: follower != nil)
-    }
-
     /// The partitions to read, in order.
     var partitions: [(key: PartitionKey, state: FetchSessionPartition)] { requested.partitions }
 
     func topic(of state: FetchSessionPartition) -> TopicView? {
-        shard.topic(state.topicName, state.topicId, usesIds: usesTopicIds)
+        shard.context.topic(state.topicName, state.topicId, usesIds: usesTopicIds)
     }
 
-    // MARK: Reading
-
-    /// Reads all partitions: on the loop if all data is in memory, else on the pool, where a read may wait for the disk. `isLast`:
-    /// the read completes the request, however little it finds.
-    private func read(isLast: Bool, afterAppend: Bool = false) {
-        guard call.canBeAnswered else { return stop() }
-        switch state {
-        case .waiting: break
-        case .readingOnPool(let wasLast):
-            state = .readingOnPool(isLast: wasLast || isLast)
-            return
-        case .complete: return
-        }
+    func sources() -> [PartitionReader.Source] {
         let access = call.access
-        let reader = FetchReader(
-            partitions: partitions.map { key, state in
-                guard isAllowed(state, access) else { return .result(PartitionFetchResult(state, .topicAuthorizationFailed)) }
-                return followerErrors[key].map { .result(PartitionFetchResult(state, $0)) } ?? find(state)
-            }, limit: follower != nil ? .logEnd : request.isolationLevel == 1 ? .lastStable : .highWatermark,
-            bytesMax: bytesMax, logger: shard.logger)
-        if let results = reader.read(afterAppend ? .memoryOnlyAfterAppend : .memoryOnly) {
-            for index in results.indices {
-                if let ahead = results[index].ahead { shard.node.environment.pool.run { ahead.begin() } }
+        // Consumers that know of racks may read from a follower (KIP-392).
+        let mayUseFollower = follower == nil && call.version >= 11
+        return partitions.map { key, state in
+            let topic = topic(of: state)
+            if let access, let name = usesTopicIds ? topic?.name : state.topicName,
+                !access.allowsFetch(from: name, isFollower: follower != nil)
+            {
+                return .known(PartitionRead(.notAllowed))
             }
-            return respondOrPark(results, isLast: isLast)
-        }
-        state = .readingOnPool(isLast: isLast)
-        call.runOnPool({ reader.read(.mayBlock) ?? [] }) { results in
-            guard case .readingOnPool(let isLast) = self.state else { return }
-            guard self.call.canBeAnswered else { return self.stop() }
-            self.state = .waiting
-            self.respondOrPark(results, isLast: isLast)
-        }
-    }
-
-    private func respondOrPark(_ results: [PartitionFetchResult], isLast: Bool) {
-        var available = 0
-        var isUrgent = isLast || partitions.isEmpty
-        // By index, as in `respond`: a copy of a result costs more than all that is done with it.
-        for index in results.indices {
-            available += results[index].availableCount
-            isUrgent = isUrgent || results[index].isUrgent || sendsHighWatermark && results[index].hasNewHighWatermark
-        }
-        let wanted = min(Int(request.minBytes), bytesMax, FetchReader.coldBytesMax)
-        if isUrgent || available >= wanted { respond(results) } else { park(results) }
-    }
-
-    // MARK: Parking
-
-    /// Time after which a follower learns of a higher high watermark without records. With many records it comes with the next ones, and
-    /// costs no response of its own.
-    private static let highWatermarkDelay = Duration.milliseconds(2)
-
-    /// Waits until a partition has more than `results` say, or until the deadline.
-    private func park(_ results: [PartitionFetchResult]) {
-        stopWatching()
-        let awaitsRecords = !sendsHighWatermark && results.contains(where: \.awaitsHighWatermark)
-        let operation = Confined(self, to: call.loop)
-        let loop = call.loop
-        let wake: @Sendable () -> Void = {
-            loop.post {
-                operation.value.call.startWork()
-                operation.value.read(isLast: false, afterAppend: true)
-                operation.value.call.stopWork()
+            if let error = followerErrors[key] { return .known(PartitionRead(error)) }
+            let source = PartitionReader.Source(
+                state.partition, of: topic, state.position, mayUseFollower: mayUseFollower, rack: rack, shard.context)
+            guard let follower, let topic, case .replica(let replica, _) = source, isThrottled(follower, replica, topic) else {
+                return source
             }
+            return .known(throttledResult(replica, state.position))
         }
-        for result in results {
-            guard let replica = result.replica else { continue }
-            let token =
-                result.follows.map { follows in
-                    replica.watchForReplica(
-                        at: follows.logEnd, knowing: awaitsRecords ? nil : follows.highWatermark, notify: wake)
-                } ?? replica.watch(above: Offset(result.data.highWatermark), notify: wake)
-            guard let token else {
-                // The partition has grown since it was read.
-                stopWatching()
-                wake()
-                break
-            }
-            watches.append((replica, token))
-        }
-        call.park { reason in
-            if reason == .disconnected { self.stop() } else { self.read(isLast: true) }
-        }
-        if awaitsRecords, highWatermarkTimer == nil {
-            highWatermarkTimer = loop.schedule(at: loop.now + FetchOperation.highWatermarkDelay) {
-                self.highWatermarkTimer = nil
-                self.sendsHighWatermark = true
-                self.read(isLast: false)
-            }
-        }
-        guard timer == nil else { return }
-        timer = loop.schedule(at: deadline) {
-            self.timer = nil
-            self.read(isLast: true)
-        }
-    }
-
-    private func stopWatching() {
-        for watch in watches { watch.partition.unwatch(watch.token) }
-        watches = []
-    }
-
-    private func stop() {
-        state = .complete
-        stopWatching()
-        for timer in [timer, highWatermarkTimer] { if let timer { call.loop.cancel(timer) } }
-        (timer, highWatermarkTimer) = (nil, nil)
     }
 
     // MARK: Response
 
-    private func respond(_ results: [PartitionFetchResult]) {
-        stop()
+    func finish(_ results: [PartitionRead]) {
         var response = FetchResponse()
         if follower != nil {
             countThrottled(results)
@@ -216,9 +107,9 @@ final class FetchOperation {
         var served: Set<PartitionKey> = []
         for (index, (key, state)) in zip(results.indices, partitions) {
             if requested.session != nil, results[index].count > 0 { served.insert(key) }
-            count(results[index].count, hasFailed: results[index].data.errorCode.isError, results[index].replica)
+            count(results[index].count, hasFailed: results[index].error != nil, results[index].replica)
             if requested.session == nil || recordResult(results[index], key) {
-                add(results[index].data, of: state, to: &response)
+                add(data(results[index], of: state.partition), of: state, to: &response)
             }
         }
         requested.session?.rotate(served)
@@ -245,28 +136,46 @@ final class FetchOperation {
     }
 
     /// Records in the session what the client learns of a partition. Returns whether the response must name the partition.
-    private func recordResult(_ result: PartitionFetchResult, _ key: PartitionKey) -> Bool {
+    private func recordResult(_ result: PartitionRead, _ key: PartitionKey) -> Bool {
         guard let session = requested.session, var state = session.partitions[key] else { return true }
-        let data = result.data
         let isNews =
             requested.isFull || result.isUrgent || result.hasNewHighWatermark || result.count > 0 || state.hadError
-            || state.sentHighWatermark != data.highWatermark || state.sentStartOffset != data.logStartOffset
-        state.sentHighWatermark = data.highWatermark
-        state.sentStartOffset = data.logStartOffset
-        state.hadError = data.errorCode.isError
+            || state.sentHighWatermark != result.highWatermark.rawValue || state.sentStartOffset != result.logStart.rawValue
+        state.sentHighWatermark = result.highWatermark.rawValue
+        state.sentStartOffset = result.logStart.rawValue
+        state.hadError = result.error != nil
         session.partitions[key] = state
         return isNews
+    }
+
+    private func data(_ result: PartitionRead, of partition: Int32) -> FetchResponse.PartitionData {
+        var data = FetchResponse.PartitionData()
+        (data.partitionIndex, data.highWatermark) = (partition, result.highWatermark.rawValue)
+        (data.lastStableOffset, data.logStartOffset) = (result.lastStable.rawValue, result.logStart.rawValue)
+        data.records = result.region.map { .pieces([.file($0)]) } ?? .bytes(.empty)
+        data.abortedTransactions = result.aborted?.map { aborted in
+            FetchResponse.AbortedTransaction {
+                ($0.producerId, $0.firstOffset) = (aborted.producerId, aborted.firstOffset.rawValue)
+            }
+        }
+        if let (epoch, end) = result.divergence {
+            (data.divergingEpoch.epoch, data.divergingEpoch.endOffset) = (epoch.rawValue, end.rawValue)
+        }
+        if let (id, epoch) = result.leader {
+            (data.currentLeader.leaderId, data.currentLeader.leaderEpoch) = (id.rawValue, epoch.rawValue)
+        }
+        if let nearer = result.nearerReplica { data.preferredReadReplica = nearer.rawValue }
+        guard let error = result.error else { return data }
+        // Clients of old versions treat errors that they do not know as final, but ask for metadata after this one.
+        data.errorCode = error == .storage && call.version <= 5 ? .notLeaderOrFollower : error.code(usesTopicIds: usesTopicIds)
+        // As in Kafka's responses, the list is empty for unknown topics and partitions, and null for other errors.
+        if error == .unknownTopic || error == .unknownPartition { data.abortedTransactions = [] }
+        return data
     }
 
     private func add(
         _ data: FetchResponse.PartitionData, of state: FetchSessionPartition, to response: inout FetchResponse
     ) {
-        guard call.version > 5 || data.errorCode != .kafkaStorageError else {
-            // Clients of these versions treat errors that they do not know as final, but ask for metadata after this one.
-            var known = data
-            known.errorCode = .notLeaderOrFollower
-            return add(known, of: state, to: &response)
-        }
         let isSame = response.responses.last.map {
             usesTopicIds ? $0.topicId == state.topicId : $0.topic == state.topicName
         }
@@ -284,12 +193,12 @@ final class FetchOperation {
 
     /// Adds the endpoints of the leaders that the response names (KIP-951).
     private func addLeaderEndpoints(_ response: inout FetchResponse) {
-        var ids: Set<Int32> = []
+        var ids: [Int32] = []
         for topic in response.responses {
             for partition in topic.partitions where partition.currentLeader.leaderId >= 0 {
-                ids.insert(partition.currentLeader.leaderId)
+                ids.append(partition.currentLeader.leaderId)
             }
         }
-        response.nodeEndpoints = ids.sorted().compactMap { call.endpoint(ofLeader: NodeId($0)) }
+        if !ids.isEmpty { response.nodeEndpoints = call.endpoints(of: ids) }
     }
 }

@@ -7,6 +7,7 @@
 
 import Basics
 import Environment
+import Operations
 import Replicas
 import WireProtocol
 
@@ -15,13 +16,9 @@ struct FetchSessionPartition {
     var topicId: Uuid
     var topicName: String
     var partition: Int32
-    var fetchOffset: Int64 = 0
-    var bytesMax: Int32 = 0
-    var currentLeaderEpoch: Int32 = -1
-    var lastFetchedEpoch: Int32 = -1
+    var position = ReadPosition()
+    /// The log start offset of a follower.
     var logStartOffset: Int64 = -1
-    /// The high watermark that a follower knows (KIP-1166); the greatest number if it does not wait for a higher one.
-    var clientHighWatermark: Int64 = .max
     /// High watermark in the last response; -2 before the first one.
     var sentHighWatermark: Int64 = -2
     var sentStartOffset: Int64 = -2
@@ -59,12 +56,7 @@ final class FetchSession {
             order.append(key)
             return
         }
-        known.fetchOffset = requested.fetchOffset
-        known.bytesMax = requested.bytesMax
-        known.currentLeaderEpoch = requested.currentLeaderEpoch
-        known.lastFetchedEpoch = requested.lastFetchedEpoch
-        known.logStartOffset = requested.logStartOffset
-        known.clientHighWatermark = requested.clientHighWatermark
+        (known.position, known.logStartOffset) = (requested.position, requested.logStartOffset)
         partitions[key] = known
     }
 
@@ -166,12 +158,12 @@ extension FetchRequest {
             for partition in topic.partitions {
                 var state = FetchSessionPartition(
                     topicId: topic.topicId, topicName: topic.topic, partition: partition.partition)
-                state.fetchOffset = partition.fetchOffset
-                state.bytesMax = partition.partitionMaxBytes
-                state.currentLeaderEpoch = partition.currentLeaderEpoch
-                state.lastFetchedEpoch = partition.lastFetchedEpoch
+                state.position.offset = Offset(partition.fetchOffset)
+                state.position.bytesMax = Int(max(0, partition.partitionMaxBytes))
+                state.position.leaderEpoch = LeaderEpoch(partition.currentLeaderEpoch)
+                state.position.lastEpoch = LeaderEpoch(partition.lastFetchedEpoch)
+                state.position.highWatermark = Offset(partition.highWatermark)
                 state.logStartOffset = partition.logStartOffset
-                state.clientHighWatermark = partition.highWatermark
                 named.append((FetchRequest.key(usesTopicIds, topic.topicId, topic.topic, partition.partition), state))
             }
         }

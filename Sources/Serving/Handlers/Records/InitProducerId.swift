@@ -2,6 +2,7 @@
 
 import Basics
 import ClusterImage
+import Coordinators
 import Metadata
 import Transactions
 import WireProtocol
@@ -19,21 +20,20 @@ enum InitProducerIdHandler {
         // The client may have found this coordinator before a node with an older release came.
         if let error = call.shard.node.error(without: .transactions) { return call.answer(.refused(error.code)) }
         call.waitsForOthers()
-        call.shard.decideTransaction(transactionalId) { core, freshId, token, moment in
+        call.shard.transactions.askWithProducerId(transactionalId) { core, freshId, token, moment in
             core.initProducerId(request, freshId: freshId, token, moment)
         } then: { outcome in
             switch outcome {
-            case .success(.initProducerId(var response)):
+            case .success(var response):
                 if call.version < firstVersionWithFenced { response.errorCode = response.errorCode.forOldProducers }
                 call.answer(response)
-            case .success: call.failWithMismatchedResult()
             case .failure(let error): call.answer(.refused(error.code))
             }
         }
     }
 
     private static func answerWithNewId(_ call: Call) {
-        call.shard.producerIds.next { id in
+        call.shard.transactions.producerIds.next { id in
             // Clients retry this error.
             guard let id else { return call.answer(.refused(.coordinatorLoadInProgress)) }
             call.answer(

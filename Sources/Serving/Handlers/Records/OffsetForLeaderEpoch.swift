@@ -3,6 +3,7 @@
 
 import Basics
 import Log
+import Operations
 import Replicas
 import Replication
 import WireProtocol
@@ -26,8 +27,8 @@ enum OffsetForLeaderEpochHandler {
     ) -> OffsetForLeaderEpochResponse.EpochEndOffset {
         var result = OffsetForLeaderEpochResponse.EpochEndOffset { $0.partition = requested.partition }
         do throws(PartitionError) {
-            let replica = try shard.replica(requested.partition, of: topic)
-            _ = try replica.leader(knownIn: requested.currentLeaderEpoch)
+            let replica = try shard.context.replica(requested.partition, of: topic)
+            _ = try replica.leader(knownIn: LeaderEpoch(requested.currentLeaderEpoch))
             if let found = replica.log.end(of: LeaderEpoch(requested.leaderEpoch)) {
                 result.leaderEpoch = found.epoch.rawValue
                 result.endOffset = found.end.rawValue

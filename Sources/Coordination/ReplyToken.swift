@@ -1,0 +1,37 @@
+// How a reply finds its request. A decision gets a token that takes replies of one type only, so that the one who has asked gets that type.
+
+/// Identifies a request until its reply is sent. Numbers are ordered like the requests.
+@usableFromInline
+package struct RequestNumber: Hashable, Comparable, Sendable {
+    @usableFromInline
+    package var number: UInt64
+
+    @inlinable
+    package init(_ number: UInt64) { self.number = number }
+
+    @inlinable
+    package static func < (left: RequestNumber, right: RequestNumber) -> Bool { left.number < right.number }
+}
+
+/// A request that waits for a `Reply`.
+package struct ReplyToken<Reply: Sendable>: Hashable, Sendable {
+    package let request: RequestNumber
+
+    package init(_ request: RequestNumber) { self.request = request }
+}
+
+/// The reply to one request. Replies of all types wait together for the log.
+@usableFromInline
+package struct AddressedReply: Sendable {
+    @usableFromInline
+    package let request: RequestNumber
+    package let content: any Sendable
+
+    package init<Reply>(_ token: ReplyToken<Reply>, _ reply: Reply) { (request, content) = (token.request, reply) }
+
+    /// Returns the reply with the type of the token that it was made for.
+    package func value<Reply>(as type: Reply.Type = Reply.self) -> Reply {
+        guard let reply = content as? Reply else { preconditionFailure("a reply has the type of its token") }
+        return reply
+    }
+}

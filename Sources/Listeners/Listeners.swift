@@ -1,0 +1,136 @@
+// The listeners of a node, of all protocols: opens them, and hands each new connection to its event loop once the node serves.
+
+import Basics
+package import Configuration
+package import Environment
+package import Metadata
+package import Quotas
+package import Replicas
+import Synchronization
+
+/// What an open listener is for.
+package final class Entrance: Sendable {
+    package enum Peers: Sendable {
+        case clients
+        /// Clients have other listeners.
+        case brokers
+        /// They are served before all others.
+        case controllers
+    }
+
+    package let name: String
+    let peers: Peers
+    /// Whether `connections.max.idle.ms` counts. It does not for a protocol whose clients wait in silence.
+    let closesIdleConnections: Bool
+    /// Chooses the protocol of a connection, inside its loop.
+    let makeSession: @Sendable (Connection) -> any Session
+
+    package init(
+        _ name: String, for peers: Peers, closesIdleConnections: Bool, makeSession: @escaping @Sendable (Connection) -> any Session
+    ) {
+        (self.name, self.peers, self.closesIdleConnections, self.makeSession) = (name, peers, closesIdleConnections, makeSession)
+    }
+
+    var isForNodes: Bool { peers != .clients }
+}
+
+/// Any thread may call.
+package final class Listeners: Sendable {
+    /// Time between two calls of `closeIdle`.
+    package static let idleCheckInterval: Duration = .seconds(10)
+
+    let node: NodeContext
+    let replicas: ReplicaService
+    let loops: PerLoop<LoopConnections>
+    let connectionGate: Mutex<ConnectionGate>
+    let clientLimits: ClientLimits
+    /// A message is under way that is larger than the room of a loop.
+    private let hasHugeMessage = Atomic(false)
+    private let state = Mutex(State())
+
+    private struct State: Sendable {
+        var sockets: [any ListeningSocket] = []
+        /// Connections that were accepted before the node serves them. They are not read yet.
+        var early: [(transport: Confined<any Transport>, listener: Entrance)] = []
+        var servesAll = false
+        var servesControllers = false
+
+        func serves(_ listener: Entrance) -> Bool { servesAll || (servesControllers && listener.peers == .controllers) }
+    }
+
+    package init(_ replicas: ReplicaService) {
+        (self.replicas, node) = (replicas, replicas.node)
+        loops = PerLoop(count: node.environment.loops.count)
+        connectionGate = Mutex(ConnectionGate(node.configuration.quotaWindow))
+        clientLimits = ClientLimits(node.environment.network, node.environment.background, node.environment.clock, node.logger)
+    }
+
+    /// Whether clients are served.
+    package var isServing: Bool { state.withLock { $0.servesAll } }
+
+    /// Opens a listener, and returns its address with the real port. Each loop must have its `LoopConnections`.
+    package func open(_ listener: Entrance, at address: SocketAddress, on network: any Network) throws(StartFailure)
+        -> SocketAddress
+    {
+        clientLimits.update(replicas.setting(ClientLimits.key) ?? "")
+        do throws(NetworkError) {
+            let socket = try network.listen(address) { self.accept($0, listener) }
+            state.withLock { $0.sockets.append(socket) }
+            return socket.address
+        } catch {
+            throw .network("\(listener.name)://\(address.host):\(address.port)", error)
+        }
+    }
+
+    private func accept(_ transport: any Transport, _ listener: Entrance) {
+        let confined = Confined(transport, to: transport.loop)
+        let isServed = state.withLock { state in
+            if !state.serves(listener) { state.early.append((confined, listener)) }
+            return state.serves(listener)
+        }
+        if isServed { loops[transport.loop.index].value.accept(transport, listener: listener) }
+    }
+
+    /// Serves other controllers and, if `clients` is set, everybody.
+    package func serve(clients: Bool) {
+        let due = state.withLock { state in
+            (state.servesControllers, state.servesAll) = (true, state.servesAll || clients)
+            let early = state.early
+            state.early = early.filter { !state.serves($0.listener) }
+            return early.filter { state.serves($0.listener) }
+        }
+        for (transport, listener) in due { transport.confinement.post { self.accept(transport.value, listener) } }
+    }
+
+    /// Closes connections without requests for `connections.max.idle.ms`, and those that send a message too slowly.
+    package func closeIdle() {
+        for loop in loops.all { loop.confinement.post { loop.value.closeIdle() } }
+    }
+
+    /// Accepts no further connection.
+    package func close() {
+        for socket in state.withLock({ $0.sockets }) { socket.close() }
+    }
+
+    /// Returns false if another such message is under way; then `LoopConnections.admitWaiting` is called at its end.
+    func beginHugeMessage() -> Bool { !hasHugeMessage.exchange(true, ordering: .relaxed) }
+
+    func endHugeMessage() {
+        hasHugeMessage.store(false, ordering: .relaxed)
+        for loop in loops.all { loop.confinement.post { loop.value.admitWaiting() } }
+    }
+}
+
+extension NodeConfiguration {
+    /// The time over which quotas count.
+    package var quotaWindow: QuotaWindow {
+        QuotaWindow(count: int("quota.window.num"), length: .seconds(Int64(int("quota.window.size.seconds"))))
+    }
+
+    /// Returns the address that `listener` binds.
+    package func address(of listener: Listener) -> SocketAddress {
+        var address = SocketAddress(host: listener.host, port: listener.port)
+        address.isOnlyIPv6 = sharesPortWithIPv4(listener)
+        return address
+    }
+}

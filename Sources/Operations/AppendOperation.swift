@@ -1,0 +1,179 @@
+// Appends one record batch to each of some partitions: validates it, and queues it in the append lane. The operation is finished when all
+// partitions have a result, or when its timeout has passed.
+
+package import Basics
+package import Bytes
+import ClusterImage
+import Controller
+import Environment
+package import Log
+import Metadata
+package import Records
+package import Replicas
+package import Replication
+
+/// What has become of one batch.
+package enum AppendResult {
+    /// The log has the batch, perhaps from an earlier request. `time` is the time of the append if the topic stores that.
+    case stored(at: Offset, time: Timestamp, logStart: Offset)
+    indirect case failed(AppendFailure)
+}
+
+package enum AppendFailure {
+    case partition(PartitionError)
+    case batch(InvalidBatchError, logStart: Offset)
+    case log(AppendError)
+    case timedOut
+    /// A reason of the client's own protocol.
+    case refused(any Error)
+}
+
+/// Owner: the loop of the client's connection.
+package final class AppendOperation {
+    /// One partition.
+    package struct Part {
+        /// Nil if there is no such topic.
+        package let topic: TopicView?
+        package let partition: Int32
+        /// Nil until it is known.
+        package fileprivate(set) var result: AppendResult?
+    }
+
+    /// Finds out whether a batch of a transaction may be appended, and as what. Calls the closure once, at once or later.
+    package typealias TransactionCheck = (
+        AppendOperation, BatchHeader, Partition, @escaping (Result<AppendOrigin, any Error>) -> Void
+    ) -> Void
+
+    private let context: LoopContext
+    private let caller: any Caller
+    /// -1: the in-sync replicas must have a batch; 1 and 0: the leader.
+    package let acks: Int16
+    private let timeoutMs: Int32
+    private let allowsZstd: Bool
+    private let checkTransaction: TransactionCheck
+    private let finish: (AppendOperation) -> Void
+    /// In the order of the calls of `append` and `refuse`.
+    package private(set) var parts: [Part] = []
+    /// Parts without a result, including those that are not added yet.
+    private var remaining: Int
+    private var timer: TimerToken?
+    /// What the loop may still decompress for this operation.
+    private var briefBudget = ProduceBatchValidator.briefBytesMax
+    /// For how long the client should send nothing, since a disk gets full.
+    package private(set) var throttleTime: Duration = .zero
+
+    /// An operation for `count` partitions, at least one. `finish` runs when all have a result.
+    package init(
+        _ context: LoopContext, for caller: any Caller, count: Int, acks: Int16, timeoutMs: Int32, allowsZstd: Bool,
+        checkTransaction: @escaping TransactionCheck, finish: @escaping (AppendOperation) -> Void
+    ) {
+        precondition(count > 0, "the last result finishes an operation")
+        self.context = context
+        self.caller = caller
+        self.acks = acks
+        self.timeoutMs = timeoutMs
+        self.allowsZstd = allowsZstd
+        self.checkTransaction = checkTransaction
+        self.finish = finish
+        remaining = count
+        parts.reserveCapacity(count)
+    }
+
+    /// Validates the batch of the next partition, then queues it. The pool validates compressed batches that take long.
+    package func append(_ bytes: ByteSlice?, to index: Int32, of topic: TopicView?) {
+        let part = parts.count
+        parts.append(Part(topic: topic, partition: index))
+        guard let topic else { return fail(part, .partition(.unknownTopic)) }
+        guard !TopicName.isInternal(topic.name) else {
+            return fail(part, .partition(topic.image.partitions[index] == nil ? .unknownPartition : .internalTopic))
+        }
+        let replica: Partition
+        do throws(PartitionError) {
+            replica = try context.replica(index, of: topic)
+        } catch {
+            return fail(part, .partition(error))
+        }
+        let validator = ProduceBatchValidator(topic, replica.id, allowsZstd: allowsZstd, now: context.node.wallClock)
+        do throws(InvalidBatchError) {
+            if let batch = try validator.validateBriefly(bytes, budget: &briefBudget) { return append(batch, replica, part) }
+        } catch {
+            return fail(part, error, replica)
+        }
+        caller.runOnPoolInOrder({ Result { () throws(InvalidBatchError) in try validator.validate(bytes) } }) { result in
+            switch result {
+            case .success(let batch): self.append(batch, replica, part)
+            case .failure(let error): self.fail(part, error, replica)
+            }
+        }
+    }
+
+    /// Appends nothing to the next partition.
+    package func refuse(_ index: Int32, of topic: TopicView?, _ reason: any Error) {
+        parts.append(Part(topic: topic, partition: index))
+        fail(parts.count - 1, .refused(reason))
+    }
+
+    /// The operation waits for others from now on, until its timeout.
+    package func startWaiting() {
+        guard remaining > 0, timer == nil else { return }
+        caller.waitsForOthers()
+        timer = context.loop.schedule(at: context.loop.now + .milliseconds(Int64(max(0, timeoutMs)))) { [weak self] in
+            guard let self else { return }
+            timer = nil
+            for part in parts.indices { fail(part, .timedOut) }
+        }
+    }
+
+    private func append(_ batch: RecordBatch, _ replica: Partition, _ part: Int) {
+        guard batch.header.isTransactional else { return append(batch, from: .producer(), replica, part) }
+        checkTransaction(self, batch.header, replica) { [self] result in
+            // The operation may have timed out meanwhile.
+            guard parts[part].result == nil else { return }
+            switch result {
+            case .success(let origin): append(batch, from: origin, replica, part)
+            case .failure(let reason): fail(part, .refused(reason))
+            }
+        }
+    }
+
+    private func append(_ batch: RecordBatch, from origin: AppendOrigin, _ replica: Partition, _ part: Int) {
+        throttleTime = max(throttleTime, replica.folder.throttleProducer())
+        let loop = context.loop
+        let operation = Confined(self, to: loop)
+        let appendTime = batch.header.isLogAppendTime ? batch.header.maxTimestamp : Timestamp.none
+        replica.append(
+            AppendRequest(batch, acks: acks, from: origin) { progress in
+                if loop.isInside { return operation.value.handleProgress(progress, part, appendTime) }
+                loop.post { operation.value.handleProgress(progress, part, appendTime) }
+            }, on: loop)
+    }
+
+    private func handleProgress(_ progress: AppendProgress, _ part: Int, _ appendTime: Timestamp) {
+        switch progress {
+        case .parked: startWaiting()
+        case .done(.appended(let base, let start)): complete(part, .stored(at: base, time: appendTime, logStart: start))
+        case .done(.duplicate(let base, let time, let start)): complete(part, .stored(at: base, time: time, logStart: start))
+        case .done(.rejected(let error)): fail(part, .log(error))
+        }
+    }
+
+    private func fail(_ part: Int, _ error: InvalidBatchError, _ replica: Partition) {
+        fail(part, .batch(error, logStart: error.namesStart ? replica.log.startOffset : .none))
+    }
+
+    private func fail(_ part: Int, _ failure: AppendFailure) {
+        guard parts[part].result == nil else { return }
+        parts[part].topic?.replicas[parts[part].partition]?.traffic.failedAppend()
+        complete(part, .failed(failure))
+    }
+
+    /// The first result of a part counts. The last part finishes the operation.
+    private func complete(_ part: Int, _ result: AppendResult) {
+        guard parts[part].result == nil else { return }
+        parts[part].result = result
+        remaining -= 1
+        guard remaining == 0 else { return }
+        if let timer { context.loop.cancel(timer) }
+        finish(self)
+    }
+}

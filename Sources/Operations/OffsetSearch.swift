@@ -1,0 +1,116 @@
+// Finds the offset of a time, and the first and the last offset, in some partitions. A search by time reads old segments. The pool repeats
+// it if some data is not in memory or is compressed, and does it alone for many partitions.
+
+package import Basics
+import Environment
+import Log
+import Metadata
+package import Replicas
+import Replication
+
+package struct OffsetSearch: Sendable {
+    package enum Target: Hashable, Sendable {
+        case start
+        /// The offset behind the last record that the client may read.
+        case end
+        /// The first record with this time or a later one.
+        case time(Timestamp)
+        /// The record with the greatest timestamp (KIP-734).
+        case greatestTime
+        /// An offset in object storage, where no segment lies.
+        case remote
+    }
+
+    /// All fields are negative if there is no such record.
+    package struct Found: Sendable {
+        package var offset = Offset.none
+        package var time = Timestamp.none
+        package var epoch = LeaderEpoch.none
+    }
+
+    private struct Part: Sendable {
+        var replica: Partition
+        var target: Target
+        /// The epoch in which this node leads; nil if the client has asked any replica.
+        var epoch: LeaderEpoch?
+        /// A new leader cannot know yet whether the records of earlier epochs are committed. Its high watermark could be lower than the
+        /// one that clients have seen (KIP-207).
+        var knowsHighWatermark = true
+
+        var readsRecords: Bool { target != .start && target != .end && target != .remote }
+    }
+
+    /// The most searches in logs that an event loop does at once.
+    private static let briefSearchesMax = 16
+
+    private var parts: [Result<Part, PartitionError>] = []
+    private let limit: PartitionReader.Limit
+    private let logger: Logger
+
+    package init(limit: PartitionReader.Limit, _ context: LoopContext) { (self.limit, logger) = (limit, context.logger) }
+
+    /// Adds a partition that this node must lead in `epoch`; with nil any replica will do.
+    package mutating func add(_ target: Target, in index: Int32, of topic: TopicView?, epoch: LeaderEpoch?, _ context: LoopContext)
+    {
+        parts.append(
+            Result { () throws(PartitionError) in
+                let replica = try context.replica(index, of: topic)
+                guard let epoch else {
+                    guard !context.replicas.local.isRefilled(replica.id) else { throw .storage }
+                    return Part(replica: replica, target: target)
+                }
+                let leader = try replica.leader(knownIn: epoch)
+                let isCurrent = replica.highWatermark >= leader.epochStart
+                return Part(replica: replica, target: target, epoch: leader.epoch, knowsHighWatermark: isCurrent)
+            })
+    }
+
+    /// `then` gets one result for each partition, in their order.
+    package func run(for caller: any Caller, then: @escaping ([Result<Found, PartitionError>]) -> Void) {
+        let searchCount = parts.count { (try? $0.get().readsRecords) ?? false }
+        if searchCount <= OffsetSearch.briefSearchesMax, let results = run(.memoryOnly) { return then(results) }
+        caller.runOnPool({ self.run(.mayBlock) ?? self.parts.map { _ in .failure(.storage) } }, then: then)
+    }
+
+    /// Nil if some data is not in memory and `access` forbids to wait for the disk.
+    private func run(_ access: DiskAccess) -> [Result<Found, PartitionError>]? {
+        var results: [Result<Found, PartitionError>] = []
+        for part in parts {
+            switch part {
+            case .failure(let error): results.append(.failure(error))
+            case .success(let part):
+                guard let result = result(of: part, access) else { return nil }
+                results.append(result)
+            }
+        }
+        return results
+    }
+
+    private func result(of part: Part, _ access: DiskAccess) -> Result<Found, PartitionError>? {
+        do {
+            let found = try find(part.target, part.replica, access)
+            let dependsOnHighWatermark = part.target == .end || (part.readsRecords && found == nil)
+            if dependsOnHighWatermark, !part.knowsHighWatermark, limit != .logEnd { return .failure(.highWatermarkUnknown) }
+            guard let found else { return .success(Found()) }
+            let epoch = (part.target == .end ? part.epoch : nil) ?? part.replica.log.epochs.epoch(at: found.offset)
+            return .success(Found(offset: found.offset, time: found.timestamp, epoch: epoch ?? .none))
+        } catch .file(let error) where error.kind == .wouldBlock {
+            return nil
+        } catch {
+            logger.error(
+                "log", "cannot search the log for an offset", [("partition", "\(part.replica.id)"), ("reason", "\(error)")])
+            return .failure(PartitionError(error))
+        }
+    }
+
+    private func find(_ target: Target, _ replica: Partition, _ access: DiskAccess) throws(StorageError) -> TimestampedOffset? {
+        let end = limit == .logEnd ? replica.log.endOffset : limit == .lastStable ? replica.lastStableOffset : replica.highWatermark
+        switch target {
+        case .start: return TimestampedOffset(timestamp: .none, offset: replica.log.startOffset)
+        case .end: return TimestampedOffset(timestamp: .none, offset: end)
+        case .time(let time): return try replica.log.firstOffset(atOrAfter: time, limit: end, access)
+        case .greatestTime: return try replica.log.maxTimestamp(limit: end, access)
+        case .remote: return nil
+        }
+    }
+}

@@ -1,0 +1,75 @@
+// Where logs on other brokers begin and end, by ListOffsets.
+
+package import Basics
+package import WireProtocol
+
+/// The raw values are the timestamps by which ListOffsets asks.
+package enum LogEdge: Int64, Sendable {
+    case start = -2
+    /// The high watermark at a leader; the log end offset for whoever asks any replica.
+    case end = -1
+}
+
+/// What a broker has responded for one partition.
+package struct FoundOffset: Sendable {
+    package var code: ErrorCode
+    /// Nil with an error.
+    package var offset: Offset?
+    package var epoch: LeaderEpoch
+
+    package init(_ code: ErrorCode, _ offset: Offset? = nil, epoch: LeaderEpoch = .none) {
+        (self.code, self.offset, self.epoch) = (code, offset, epoch)
+    }
+}
+
+extension BrokerPeers {
+    /// Asks the leaders of `partitions`. Those without a leader that has responded are not in the result.
+    package func find(
+        _ edge: LogEdge, of partitions: [TopicPartition], timeout: Duration, then: @escaping ([TopicPartition: FoundOffset]) -> Void
+    ) {
+        var byLeader: [NodeId: [TopicPartition]] = [:]
+        for partition in partitions { if let leader = leader(of: partition) { byLeader[leader, default: []].append(partition) } }
+        guard !byLeader.isEmpty else { return then([:]) }
+        var (all, remaining) = ([TopicPartition: FoundOffset](), byLeader.count)
+        for (leader, asked) in byLeader.sorted(by: { $0.key < $1.key }) {
+            find(edge, of: asked, at: leader, timeout: timeout) { found in
+                all.merge(found) { first, _ in first }
+                remaining -= 1
+                if remaining == 0 { then(all) }
+            }
+        }
+    }
+
+    /// Asks one broker; the result is empty if it does not respond. With `ofAnyReplica` a follower responds, too.
+    package func find(
+        _ edge: LogEdge, of partitions: [TopicPartition], at broker: NodeId, ofAnyReplica: Bool = false, timeout: Duration,
+        then: @escaping ([TopicPartition: FoundOffset]) -> Void
+    ) {
+        let request = ListOffsetsRequest {
+            $0.replicaId = ofAnyReplica ? -2 : -1
+            $0.topics = Dictionary(grouping: partitions, by: \.topic).sorted { $0.key < $1.key }.map { topic, partitions in
+                ListOffsetsRequest.ListOffsetsTopic {
+                    $0.name = topic
+                    $0.partitions = partitions.map { partition in
+                        ListOffsetsRequest.ListOffsetsPartition {
+                            $0.partitionIndex = partition.partition
+                            $0.currentLeaderEpoch = -1
+                            $0.timestamp = edge.rawValue
+                        }
+                    }
+                }
+            }
+        }
+        ask(broker, request, .replicas, timeout: timeout) { response in
+            var found: [TopicPartition: FoundOffset] = [:]
+            for topic in response?.topics ?? [] {
+                for result in topic.partitions {
+                    let offset = result.errorCode.isError || result.offset < 0 ? nil : Offset(result.offset)
+                    found[TopicPartition(topic.name, result.partitionIndex)] =
+                        FoundOffset(result.errorCode, offset, epoch: LeaderEpoch(result.leaderEpoch))
+                }
+            }
+            then(found)
+        }
+    }
+}

@@ -1,0 +1,54 @@
+// The one way in which a broker asks another one, or itself: who leads a partition or coordinates a key, where that broker is, and what
+// it responds. A question is sent once. Without a response the caller gets nil, and asks again after a delay, when another broker may lead.
+//
+// Owner: one loop.
+
+package import Basics
+import Channel
+package import ClusterImage
+package import Environment
+package import WireProtocol
+
+package final class BrokerPeers {
+    package let nodeId: NodeId
+    private let loop: any EventLoop
+    private let connections: NodePeers
+    /// The name of the listener that brokers use.
+    private let listener: String
+    private let image: () -> ClusterImage
+
+    /// `network` is that of `listener`, with its TLS and logins.
+    package init(
+        of nodeId: NodeId, on loop: any EventLoop, listener: String, network: any Network, clientId: String,
+        image: @escaping () -> ClusterImage
+    ) {
+        (self.nodeId, self.loop, self.listener, self.image) = (nodeId, loop, listener, image)
+        connections = NodePeers(on: loop, network: network, clientId: clientId)
+    }
+
+    /// Nil if the partition has no leader, or does not exist.
+    package func leader(of partition: TopicPartition) -> NodeId? {
+        let leader = image().topic(named: partition.topic)?.partitions[partition.partition]?.leader
+        return leader == NodeId.none ? nil : leader
+    }
+
+    /// Nil while `key` has no coordinator.
+    package func coordinator(of key: String, in topic: CoordinatorTopic) -> NodeId? {
+        guard let count = image().topic(named: topic.name)?.partitions.count else { return nil }
+        return leader(of: TopicPartition(topic.name, CoordinatorTopic.partition(of: key, count: count)))
+    }
+
+    /// Sends `request` to `broker`. If that is this one, `here` handles the request in place of the listener.
+    package func ask<Request: RequestMessage>(
+        _ broker: NodeId?, _ request: Request, _ lane: NodePeers.Lane, timeout: Duration, requiresAllFields: Bool = false,
+        here: ((Request, @escaping (Request.Response) -> Void) -> Void)? = nil, then: @escaping (Request.Response?) -> Void
+    ) {
+        if broker == nodeId, let here { return here(request, then) }
+        guard let broker, let endpoint = image().brokers[broker]?.endpoint(listener) else { return loop.runNext { then(nil) } }
+        let address = SocketAddress(host: endpoint.host, port: endpoint.port)
+        connections.send(request, to: address, lane, timeout: timeout, requiresAllFields: requiresAllFields) { then(try? $0.get()) }
+    }
+
+    /// Questions in flight get no response.
+    package func close() { connections.close() }
+}

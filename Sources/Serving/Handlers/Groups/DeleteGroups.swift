@@ -1,0 +1,48 @@
+// DeleteGroups for groups of all kinds. Of a share group, the states at the share coordinator go first.
+
+import Coordination
+import Coordinators
+import Groups
+import Shares
+import WireProtocol
+
+enum DeleteGroupsHandler {
+    private typealias Result = DeleteGroupsResponse.DeletableGroupResult
+
+    static func handle(_ request: DeleteGroupsRequest, _ call: Call) {
+        var seen: Set<String> = []
+        let names = request.groupsNames.filter { seen.insert($0).inserted }
+        GroupResponseCollector<Result>.collect(names.count, call) { index in
+            result(names[index], .invalidRequest)
+        } request: { index, add in
+            delete(names[index], call, then: add)
+        } done: { results in
+            call.answer(DeleteGroupsResponse { $0.results = results })
+        }
+    }
+
+    private static func delete(_ groupId: String, _ call: Call, isLastTry: Bool = false, then add: @escaping (Result) -> Void) {
+        call.shard.groups.ask(groupId) { core, token, moment in
+            core.deleteGroup(groupId, token, moment)
+        } then: { outcome in
+            switch outcome {
+            case .success(.finished(let code)): add(result(groupId, code))
+            case .success(.needsDeletionOfStates(let partitions)):
+                guard !isLastTry else { return add(result(groupId, .nonEmptyGroup)) }
+                call.waitsForOthers()
+                call.shard.shares.starts.delete(partitions, of: groupId) { codes in
+                    if let code = codes.values.first(where: \.isError) { return add(result(groupId, code)) }
+                    delete(groupId, call, isLastTry: true, then: add)
+                }
+            case .failure(let error): add(result(groupId, error.code))
+            }
+        }
+    }
+
+    private static func result(_ groupId: String, _ code: ErrorCode) -> Result {
+        Result {
+            $0.groupId = groupId
+            $0.errorCode = code
+        }
+    }
+}

@@ -1,0 +1,149 @@
+// AlterShareGroupOffsets and DeleteShareGroupOffsets: where a share group without members begins to read.
+
+import Basics
+import ClusterImage
+import Coordinators
+import Groups
+import Metadata
+import Replicas
+import Shares
+import WireProtocol
+
+extension Call {
+    /// The error of a request to change a share group that no coordinator has to see.
+    fileprivate func changeError(_ groupId: String) -> ErrorCode? {
+        guard shard.shares.isServed else { return .unsupportedVersion }
+        return groupId.isEmpty ? .invalidGroupId : nil
+    }
+}
+
+enum AlterShareOffsetsHandler {
+    private typealias Topic = AlterShareGroupOffsetsResponse.AlterShareGroupOffsetsResponseTopic
+    private typealias Partition = AlterShareGroupOffsetsResponse.AlterShareGroupOffsetsResponsePartition
+
+    static func handle(_ request: AlterShareGroupOffsetsRequest, _ call: Call) {
+        if let code = call.changeError(request.groupId) { return fail(code, call) }
+        call.waitsForOthers()
+        var codes: [SharePartitionKey: ErrorCode] = [:]
+        var starts: [Uuid: [Int32: Int64?]] = [:]
+        for topic in request.topics {
+            guard let view = call.shard.view.topic(topic.topicName) else { continue }
+            for partition in topic.partitions {
+                let key = SharePartitionKey(groupId: request.groupId, topicId: view.id, partition: partition.partitionIndex)
+                if view.image.partitions[partition.partitionIndex] == nil {
+                    codes[key] = .unknownTopicOrPartition
+                } else if partition.startOffset < -1 {
+                    codes[key] = .invalidRequest
+                } else {
+                    starts[view.id, default: [:]][partition.partitionIndex] = .some(partition.startOffset.ifNotNegative)
+                }
+            }
+        }
+        alter(request.groupId, starts, call, isLastTry: false) { code, results in
+            guard code == .none else { return fail(code, call) }
+            respond(to: request, codes.merging(results) { $1 }, call)
+        }
+    }
+
+    private static func fail(_ code: ErrorCode, _ call: Call) {
+        call.answer(
+            AlterShareGroupOffsetsResponse {
+                $0.errorCode = code
+                $0.errorMessage = code.message
+            })
+    }
+
+    private static func alter(
+        _ groupId: String, _ starts: [Uuid: [Int32: Int64?]], _ call: Call, isLastTry: Bool,
+        then: @escaping (ErrorCode, [SharePartitionKey: ErrorCode]) -> Void
+    ) {
+        call.shard.groups.ask(groupId) { core, token, moment in
+            core.alterShareOffsets(groupId, starts, token, moment)
+        } then: { outcome in
+            switch outcome {
+            case .success(let change):
+                guard let initialization = change.initialization else { return then(change.code, [:]) }
+                call.shard.shares.starts.begin(initialization) { results in
+                    // A former group with this id has left states with higher epochs. The group is above them now.
+                    if !isLastTry, results.values.contains(.fencedStateEpoch) {
+                        alter(groupId, starts, call, isLastTry: true, then: then)
+                    } else {
+                        then(.none, results)
+                    }
+                }
+            case .failure(let error): then(error.code, [:])
+            }
+        }
+    }
+
+    private static func respond(
+        to request: AlterShareGroupOffsetsRequest, _ codes: [SharePartitionKey: ErrorCode], _ call: Call
+    ) {
+        let view = call.shard.view
+        call.answer(
+            AlterShareGroupOffsetsResponse {
+                $0.responses = request.topics.map { topic in
+                    let id = view.topic(topic.topicName)?.id ?? .zero
+                    return Topic {
+                        $0.topicName = topic.topicName
+                        $0.topicId = id
+                        $0.partitions = topic.partitions.map { partition in
+                            let key = SharePartitionKey(groupId: request.groupId, topicId: id, partition: partition.partitionIndex)
+                            let code = codes[key] ?? .unknownTopicOrPartition
+                            return Partition {
+                                $0.partitionIndex = partition.partitionIndex
+                                $0.errorCode = code
+                                $0.errorMessage = code.isError ? code.message : nil
+                            }
+                        }
+                    }
+                }
+            })
+    }
+}
+
+enum DeleteShareOffsetsHandler {
+    private typealias Topic = DeleteShareGroupOffsetsResponse.DeleteShareGroupOffsetsResponseTopic
+
+    static func handle(_ request: DeleteShareGroupOffsetsRequest, _ call: Call) {
+        if let code = call.changeError(request.groupId) { return fail(code, call) }
+        call.waitsForOthers()
+        let groupId = request.groupId
+        let ids = Set(request.topics.compactMap { call.shard.view.topic($0.topicName)?.id })
+        call.shard.groups.ask(groupId) { core, token, moment in
+            core.beginShareDeletion(groupId, ids, token, moment)
+        } then: { outcome in
+            switch outcome {
+            case .success(.needsDeletionOfStates(let partitions)):
+                call.shard.shares.starts.delete(partitions, of: groupId) { respond(to: request, $0, call) }
+            case .success(.finished(let code)): fail(code, call)
+            case .failure(let error): fail(error.code, call)
+            }
+        }
+    }
+
+    private static func fail(_ code: ErrorCode, _ call: Call) {
+        call.answer(
+            DeleteShareGroupOffsetsResponse {
+                $0.errorCode = code
+                $0.errorMessage = code.message
+            })
+    }
+
+    private static func respond(to request: DeleteShareGroupOffsetsRequest, _ codes: [Uuid: ErrorCode], _ call: Call) {
+        let view = call.shard.view
+        call.answer(
+            DeleteShareGroupOffsetsResponse {
+                $0.responses = request.topics.map { topic in
+                    let id = view.topic(topic.topicName)?.id ?? .zero
+                    let code = codes[id] ?? .unknownTopicOrPartition
+                    return Topic {
+                        $0.topicName = topic.topicName
+                        $0.topicId = id
+                        $0.errorCode = code
+                        $0.errorMessage = code.isError ? code.message : nil
+                    }
+                }
+            })
+    }
+}

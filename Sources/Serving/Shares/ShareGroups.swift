@@ -1,0 +1,75 @@
+// ShareGroupHeartbeat and ShareGroupDescribe.
+
+import Basics
+import ClusterImage
+import Coordinators
+import Environment
+import Groups
+import Metadata
+import Replicas
+import Shares
+import WireProtocol
+
+enum ShareGroupHeartbeatHandler {
+    static func handle(_ request: ShareGroupHeartbeatRequest, _ call: Call) {
+        guard call.shard.shares.isServed else { return fail(.unsupportedVersion, call) }
+        // Members stay until they leave.
+        if request.memberEpoch == 0, let error = call.shard.node.error(without: .shareGroups) {
+            return fail(error.code, call, error.text)
+        }
+        let client = call.groupClient()
+        call.shard.groups.ask(request.groupId) { core, token, moment in
+            core.shareGroupHeartbeat(request, client, token, moment)
+        } then: { outcome in
+            switch outcome {
+            case .success(let reply):
+                call.answer(reply.response)
+                if let initialization = reply.initialization { call.shard.shares.starts.begin(initialization) { _ in } }
+            case .failure(let error): fail(error.code, call)
+            }
+        }
+    }
+
+    private static func fail(_ code: ErrorCode, _ call: Call, _ message: String? = nil) {
+        call.answer(
+            ShareGroupHeartbeatResponse {
+                $0.errorCode = code
+                $0.errorMessage = message
+            })
+    }
+}
+
+enum ShareGroupDescribeHandler {
+    private typealias Described = ShareGroupDescribeResponse.DescribedGroup
+
+    static func handle(_ request: ShareGroupDescribeRequest, _ call: Call) {
+        let operations = request.includeAuthorizedOperations ? AuthorizedOperations.group : Int32.min
+        let isServed = call.shard.shares.isServed
+        GroupResponseCollector<Described>.collect(request.groupIds.count, call) { index in
+            failed(request.groupIds[index], .invalidRequest)
+        } request: { index, add in
+            let groupId = request.groupIds[index]
+            guard isServed else { return add(failed(groupId, .unsupportedVersion)) }
+            call.shard.groups.ask(groupId) { core, token, moment in
+                core.describeShareGroup(groupId, token, moment)
+            } then: { outcome in
+                switch outcome {
+                case .success(var described):
+                    if !described.errorCode.isError { described.authorizedOperations = operations }
+                    add(described)
+                case .failure(let error): add(failed(groupId, error.code))
+                }
+            }
+        } done: { groups in
+            call.answer(ShareGroupDescribeResponse { $0.groups = groups })
+        }
+    }
+
+    private static func failed(_ groupId: String, _ code: ErrorCode) -> Described {
+        Described {
+            $0.groupId = groupId
+            $0.errorCode = code
+            $0.errorMessage = code.message
+        }
+    }
+}

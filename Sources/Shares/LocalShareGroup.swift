@@ -1,0 +1,247 @@
+// One share group on this node: sessions, windows, and the fetches that wait for records.
+//
+// Owner: the loop of the group.
+
+import Access
+import Basics
+import ClusterImage
+import Configuration
+import Environment
+import Metadata
+import Operations
+import Replicas
+import Replication
+import Synchronization
+import WireProtocol
+
+final class LocalShareGroup {
+    let id: String
+    unowned let localGroups: LocalShareGroups
+    private(set) var settings: ShareDeliverySettings
+    /// What the settings follow from.
+    private struct SettingSources: Hashable {
+        var configurations: [[String: String]] = []
+        var shareVersion: Int16 = 0
+        var stateBytesMax: Int?
+    }
+    private var settingSources = SettingSources()
+    var sessions = ShareSessions() {
+        didSet { countSessions() }
+    }
+    /// The sessions of this group in the count of the node.
+    private var countedSessions = 0
+    private(set) var partitions: [TopicIdPartition: SharePartitionLeader] = [:]
+    /// Fetches that wait, in the order in which they came.
+    private var parked: [ShareFetchOperation] = []
+    /// The parked fetches look for records at the end of this turn of the loop.
+    private var willServe = false
+
+    init(_ id: String, _ localGroups: LocalShareGroups) {
+        self.id = id
+        self.localGroups = localGroups
+        let stateBytesMax = localGroups.states.topic?.configuration.messageBytesMax
+        settings = ShareDeliverySettings(id, localGroups.context.replicas, stateBytesMax: stateBytesMax)
+    }
+
+    var context: LoopContext { localGroups.context }
+    var loop: any EventLoop { localGroups.context.loop }
+
+    func updateView(_ view: ClusterView) {
+        let sources = SettingSources(
+            configurations: [view.image.configuration(.group, id)] + localGroups.configurations,
+            shareVersion: view.image.level(of: "share.version"),
+            stateBytesMax: localGroups.states.topic?.configuration.messageBytesMax)
+        if sources != settingSources {
+            settingSources = sources
+            settings = ShareDeliverySettings(id, context.replicas, stateBytesMax: sources.stateBytesMax)
+        }
+        for key in partitions.keys.sorted() { partitions[key]?.updateView(view) }
+        // A fetch may wait for a partition that is elsewhere now.
+        serveParked()
+    }
+
+    // MARK: Partitions
+
+    /// What a member can do with a partition.
+    enum Access {
+        case leader(SharePartitionLeader)
+        case refused(ErrorCode)
+    }
+
+    /// Returns the leader of the partition, which may still read the state.
+    func access(to key: TopicIdPartition, for client: ShareClient) -> Access {
+        guard let topic = context.view.topic(key.topicId) else { return .refused(.unknownTopicId) }
+        guard isAllowed(topic.name, client) else { return .refused(.topicAuthorizationFailed) }
+        do throws(PartitionError) {
+            let replica = try context.replica(key.partition, of: topic)
+            guard let epoch = replica.leaderEpoch else { return .refused(.notLeaderOrFollower) }
+            if let known = partitions[key], known.replica === replica, known.leaderEpoch == epoch { return .leader(known) }
+            partitions[key]?.close()
+            let made = SharePartitionLeader(self, key, replica, epoch)
+            partitions[key] = made
+            made.load()
+            return .leader(made)
+        } catch {
+            return .refused(error.code)
+        }
+    }
+
+    private func isAllowed(_ topic: String, _ client: ShareClient) -> Bool {
+        client.subject?.may(.read, Resource(.topic, topic), by: context.view.image.accessRules) ?? true
+    }
+
+    /// Records that the member has, of all partitions here.
+    func heldCount(by member: String) -> Int {
+        let holders = sessions.holders(of: member)
+        return partitions.values.reduce(0) { $0 + $1.window.heldCount(by: holders) }
+    }
+
+    /// Gives the window up: another broker leads, the state was set from outside, or nobody needs it.
+    func remove(_ partition: SharePartitionLeader) {
+        guard partitions[partition.key] === partition else { return }
+        partition.close()
+        partitions[partition.key] = nil
+        endIfEmpty()
+    }
+
+    // MARK: Sessions
+
+    /// Opens or continues the session of a request. The last request closes it when its acknowledgements are taken.
+    func session(for request: ShareRequest, _ demand: ShareDemand) throws(ShareSessionError) -> ShareSession {
+        let member = request.client.memberId
+        if request.opensSession { return open(request.client, demand.added) }
+        guard request.closesSession else {
+            return try sessions.advance(member, epoch: request.epoch, adding: demand.added, removing: demand.removed)
+        }
+        guard let session = sessions[member] else { throw ShareSessionError(code: .shareSessionNotFound) }
+        return session
+    }
+
+    /// Opens a session for the client. Until now the group may have had no members, so that its start offsets could be set from
+    /// outside. So each window that is still here is compared with its stored state.
+    private func open(_ client: ShareClient, _ named: [TopicIdPartition]) -> ShareSession {
+        if sessions[client.memberId] == nil { for key in partitions.keys.sorted() { partitions[key]?.verify() } }
+        return sessions.open(client.memberId, named, connection: client.connection)
+    }
+
+    private func countSessions() {
+        guard sessions.count != countedSessions else { return }
+        localGroups.loops.sessionCount.add(sessions.count - countedSessions, ordering: .relaxed)
+        countedSessions = sessions.count
+    }
+
+    func endConnection(_ connection: UInt64) {
+        parked.removeAll { operation in
+            guard operation.client.connection == connection else { return false }
+            operation.cancel()
+            return true
+        }
+        release(sessions.endConnection(connection))
+    }
+
+    /// Makes the records of `holders` available again.
+    func release(_ holders: [Int32]) {
+        for key in partitions.keys.sorted() {
+            guard let partition = partitions[key] else { continue }
+            for holder in holders { partition.release(holder) }
+            removeIfUnused(partition)
+        }
+        endIfEmpty()
+    }
+
+    /// Removes a window when no member is left and nothing of it waits for a time or a dead letter. The stored state is enough then.
+    func removeIfUnused(_ partition: SharePartitionLeader) {
+        if sessions.isEmpty, parked.isEmpty, partition.mayEnd() { remove(partition) }
+    }
+
+    private func endIfEmpty() { if sessions.isEmpty, parked.isEmpty, partitions.isEmpty { localGroups.remove(self) } }
+
+    // MARK: Acknowledgements
+
+    /// Handles a request that asks for no records.
+    func acknowledge(_ request: ShareRequest, _ finish: @escaping (ShareOutcome) -> Void) {
+        let member = request.client.memberId
+        guard !request.opensSession else { return finish(ShareOutcome(.invalidShareSessionEpoch)) }
+        do throws(ShareSessionError) {
+            _ = try session(for: request, ShareDemand())
+        } catch {
+            return finish(ShareOutcome(error.code))
+        }
+        var outcome = ShareOutcome(.none)
+        outcome.lockMilliseconds = settings.lockMilliseconds
+        acknowledge(request.acknowledgements, request.client) { results in
+            outcome.parts = results.map {
+                ShareOutcome.Part(key: $0, acknowledged: $1, leader: self.leader(of: $0, after: $1.code))
+            }
+            finish(outcome)
+        }
+        if request.closesSession, let freed = try? sessions.close(member) { release(freed) }
+    }
+
+    /// The present leader, if `code` says that the member has asked another broker. One that has refused to lead is none.
+    func leader(of key: TopicIdPartition, after code: ErrorCode) -> (id: NodeId, epoch: LeaderEpoch)? {
+        guard code == .notLeaderOrFollower || code == .fencedLeaderEpoch,
+            let known = context.view.topic(key.topicId)?.image.partitions[key.partition], known.leader != context.node.nodeId
+        else { return nil }
+        return (known.leader, known.leaderEpoch)
+    }
+
+    /// Calls `completion` when all acknowledgements are stored or refused. The results are in the order of the request.
+    func acknowledge(
+        _ acknowledgements: [PartitionAcknowledgements], _ client: ShareClient,
+        completion: @escaping ([(key: TopicIdPartition, ShareResult)]) -> Void
+    ) {
+        guard !acknowledgements.isEmpty else { return completion([]) }
+        let holders = sessions.holders(of: client.memberId)
+        var results = [ShareResult?](repeating: nil, count: acknowledgements.count)
+        var remaining = acknowledgements.count
+        for (index, wanted) in acknowledgements.enumerated() {
+            acknowledge(wanted, holders, client) { result in
+                results[index] = result
+                remaining -= 1
+                guard remaining == 0 else { return }
+                completion(zip(acknowledgements, results).map { ($0.key, $1 ?? ShareResult(.unknownServerError)) })
+            }
+        }
+    }
+
+    private func acknowledge(
+        _ wanted: PartitionAcknowledgements, _ holders: [Int32], _ client: ShareClient, completion: @escaping (ShareResult) -> Void
+    ) {
+        guard let acknowledgements = wanted.list else { return completion(ShareResult(.invalidRequest)) }
+        guard let topic = context.view.topic(wanted.key.topicId) else { return completion(ShareResult(.unknownTopicId)) }
+        guard isAllowed(topic.name, client) else { return completion(ShareResult(.topicAuthorizationFailed)) }
+        // After this error, a client looks for the present leader.
+        guard let partition = partitions[wanted.key] else { return completion(ShareResult(.unknownTopicOrPartition)) }
+        partition.acknowledge(acknowledgements, by: holders, completion)
+    }
+
+    // MARK: Parked fetches
+
+    func park(_ operation: ShareFetchOperation) { parked.append(operation) }
+
+    /// Responds to the parked fetches of a connection, since the node stops.
+    func finishFetches(of connection: UInt64) {
+        for operation in parked where operation.client.connection == connection { operation.finish() }
+    }
+
+    func unpark(_ operation: ShareFetchOperation) { parked.removeAll { $0 === operation } }
+
+    /// Gives waiting fetches what has become available: once for all that this turn of the loop brings, since each fetch looks at all
+    /// partitions of its member.
+    func serveParked() {
+        guard !willServe, !parked.isEmpty else { return }
+        willServe = true
+        loop.runNext { [self] in
+            willServe = false
+            for operation in parked { operation.read() }
+        }
+    }
+
+    func close() {
+        // Their connections may be those of other loops, which wait for the responses.
+        for operation in parked { operation.finish() }
+        for partition in partitions.values { partition.close() }
+        partitions = [:]
+    }
+}

@@ -1,0 +1,180 @@
+// The share groups whose partitions this node leads. All of a group is on one loop: the sessions of its members, the windows of its partitions,
+// and the fetches that wait. So nothing here needs a lock, and members of many connections share one order of events.
+//
+// Requests come from the loops of their connections by mailbox, and the end of a connection comes behind its last request.
+
+package import Access
+import Basics
+import ClusterImage
+package import Coordinators
+import Environment
+import Metadata
+import Monitoring
+package import Operations
+import Peers
+import Replicas
+import Synchronization
+import WireProtocol
+
+/// A member on one connection.
+package struct ShareClient: Sendable {
+    package let groupId: String
+    let memberId: String
+    let connection: UInt64
+    /// Nil on a node without an authorizer.
+    let subject: AccessSubject?
+
+    package init(groupId: String, memberId: String, connection: UInt64, subject: AccessSubject?) {
+        (self.groupId, self.memberId, self.connection, self.subject) = (groupId, memberId, connection, subject)
+    }
+}
+
+/// What the share groups of all loops of a node have in common.
+package final class ShareLoops: Sendable {
+    fileprivate let groups: PerLoop<LocalShareGroups>
+    fileprivate let coordinators: PerLoop<CoordinatorDriver<ShareStateCoordinator>>
+    /// The sessions of members.
+    let sessionCount = Atomic(0)
+
+    package init(count: Int) { (groups, coordinators) = (PerLoop(count: count), PerLoop(count: count)) }
+}
+
+/// The share groups of one loop. Its functions for members take any group, and go to the loop that has it.
+package final class LocalShareGroups {
+    let context: LoopContext
+    let loops: ShareLoops
+    package let coordinators: ShareStateCoordinators
+    /// Reads and writes the stored states of share partitions, at the brokers that coordinate them.
+    package let states: ShareStateClient
+    package let starts: ShareStarts
+    private(set) var groups: [String: LocalShareGroup] = [:]
+    var counters = ShareCounters()
+    /// The node stops: no request waits for records any more.
+    package var isDraining = false
+    /// Errors that are sent after a delay, with the timers of the delays, by connection.
+    private var refusals: [UInt64: [(timer: TimerToken, send: () -> Void)]] = [:]
+
+    package init(_ context: LoopContext, _ groupCoordinators: GroupCoordinators, among loops: ShareLoops) {
+        (self.context, self.loops) = (context, loops)
+        coordinators = ShareStateCoordinators(context, among: loops.coordinators)
+        states = ShareStateClient(context, coordinators)
+        starts = ShareStarts(groups: groupCoordinators, states: states, logger: context.logger)
+        loops.groups.set(self, in: context.loop)
+    }
+
+    /// Whether the cluster has share groups.
+    package var isServed: Bool { context.view.image.level(of: "share.version") >= 1 }
+
+    // MARK: From any loop
+
+    /// Gives a member records, and takes its acknowledgements of earlier ones.
+    package func fetch(_ request: ShareRequest, _ demand: ShareDemand, then: @escaping (ShareOutcome) -> Void) {
+        visit(request.client.groupId, { ShareFetchOperation.start(request, demand, $0, $1) }, then: then)
+    }
+
+    /// Takes the acknowledgements of a member. The outcome comes when they are stored.
+    package func acknowledge(_ request: ShareRequest, then: @escaping (ShareOutcome) -> Void) {
+        visit(
+            request.client.groupId,
+            { owner, finish in
+                if let group = owner.groups[request.client.groupId] { return group.acknowledge(request, finish) }
+                // Only a fetch can open a session.
+                finish(ShareOutcome(request.opensSession ? .invalidShareSessionEpoch : .shareSessionNotFound))
+            }, then: then)
+    }
+
+    /// Handles the end of a connection with members of the group.
+    package func endConnection(of client: ShareClient) {
+        let owner = owner(of: client.groupId)
+        owner.confinement.post {
+            owner.value.finishRefusals(of: client.connection)
+            owner.value.groups[client.groupId]?.endConnection(client.connection)
+        }
+    }
+
+    /// Finishes the fetches of a connection that wait, since the node stops.
+    package func finishFetches(of client: ShareClient) {
+        let owner = owner(of: client.groupId)
+        owner.confinement.post {
+            owner.value.finishRefusals(of: client.connection)
+            owner.value.groups[client.groupId]?.finishFetches(of: client.connection)
+        }
+    }
+
+    /// Tells what the records of a group wait for (`LocalShareGroup+Explanation`).
+    package func explain(_ groupId: String, then: @escaping ([(name: String, value: String)]) -> Void) {
+        visit(groupId, { owner, finish in finish(owner.groups[groupId]?.explanation ?? []) }, then: then)
+    }
+
+    private func owner(of groupId: String) -> Confined<LocalShareGroups> {
+        loops.groups[Int(CoordinatorTopic.partition(of: groupId, count: context.node.environment.loops.count))]
+    }
+
+    /// Runs `work` in the loop of the group. What it gives to its closure comes back to `then` in this loop.
+    private func visit<Value: Sendable>(
+        _ groupId: String, _ work: @escaping @Sendable (LocalShareGroups, @escaping (Value) -> Void) -> Void,
+        then: @escaping (Value) -> Void
+    ) {
+        let owner = owner(of: groupId)
+        guard !owner.confinement.isInside else { return work(self, then) }
+        let back = Confined(then, to: context.loop)
+        owner.confinement.post { work(owner.value) { value in back.confinement.post { back.value(value) } } }
+    }
+
+    // MARK: In the loop of the group
+
+    /// Returns the group; a new one if a member opens a session with it.
+    func group(_ id: String, opens: Bool) -> LocalShareGroup? {
+        if let known = groups[id] { return known }
+        guard opens else { return nil }
+        let made = LocalShareGroup(id, self)
+        groups[id] = made
+        return made
+    }
+
+    func remove(_ group: LocalShareGroup) { groups[group.id] = nil }
+
+    /// Whether another session may begin. The limit is for all loops together, since all members of a group are on one of them.
+    var hasRoom: Bool {
+        loops.sessionCount.load(ordering: .relaxed) < context.replicas.dynamicInt("group.share.max.share.sessions")
+    }
+
+    /// Calls `send` after `delay`, or at once if the connection ends or the node stops.
+    func refuse(_ connection: UInt64, after delay: Duration, _ send: @escaping () -> Void) {
+        guard !isDraining else { return send() }
+        var timer: TimerToken?
+        timer = context.loop.schedule(at: context.loop.now + delay) {
+            self.refusals[connection]?.removeAll { $0.timer == timer }
+            if self.refusals[connection]?.isEmpty ?? false { self.refusals[connection] = nil }
+            send()
+        }
+        if let timer { refusals[connection, default: []].append((timer, send)) }
+    }
+
+    /// Sends the errors for a connection without further delay.
+    private func finishRefusals(of connection: UInt64) {
+        for refusal in refusals.removeValue(forKey: connection) ?? [] {
+            context.loop.cancel(refusal.timer)
+            refusal.send()
+        }
+    }
+
+    /// The dynamic configurations of all brokers and of this one.
+    private(set) var configurations: [[String: String]] = []
+
+    /// Applies the newer view of the loop.
+    package func updateView() {
+        let view = context.view
+        configurations = ["", "\(context.node.nodeId)"].map { view.image.configuration(.broker, $0) }
+        for group in groups.values.sorted(by: { $0.id < $1.id }) { group.updateView(view) }
+        coordinators.driver.updateView()
+    }
+
+    package func close() {
+        for group in groups.values { group.close() }
+        groups = [:]
+        // A loop without connections of its own closes first, and those of others wait for these.
+        for connection in refusals.keys.sorted() { finishRefusals(of: connection) }
+        coordinators.driver.close()
+    }
+}

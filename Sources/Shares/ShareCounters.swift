@@ -1,0 +1,56 @@
+// The metrics of the share groups of one loop: counters, and the records of each group and topic by state.
+
+import Basics
+import Environment
+package import Monitoring
+import Replication
+
+extension ShareCounters {
+    mutating func count(_ acknowledgement: ShareAcknowledgement) {
+        let count = Int(acknowledgement.last - acknowledgement.first + 1)
+        switch acknowledgement.type {
+        case .accept: accepted += count
+        case .release: released += count
+        case .reject: rejected += count
+        case .renew: renewed += count
+        case .gap: break
+        }
+    }
+}
+
+extension LocalShareGroups {
+    package var sample: LoopShares {
+        var samples: [ShareSample] = []
+        for group in groups.values { samples += group.samples }
+        return LoopShares(
+            samples: samples, counters: counters, sessionCount: groups.values.reduce(0) { $0 + $1.sessions.count })
+    }
+}
+
+extension LocalShareGroup {
+    /// One sample for each topic.
+    fileprivate var samples: [ShareSample] {
+        var found: [String: ShareSample] = [:]
+        for partition in partitions.values {
+            let (topic, counts) = (partition.replica.id.topic, partition.window.counts(at: loop.now))
+            var sample = found[topic] ?? ShareSample(group: id, topic: topic)
+            let records = [
+                "acquired": counts.acquired, "available": counts.available, "delayed": counts.delayed,
+                "archiving": counts.archiving,
+            ]
+            sample.records.merge(records, uniquingKeysWith: +)
+            sample.nextTry = max(sample.nextTry, partition.nextTry)
+            if partition.deadLetters.isFailing { sample.unwrittenCount += counts.archiving }
+            found[topic] = sample
+        }
+        return Array(found.values)
+    }
+}
+
+extension SharePartitionLeader {
+    /// How long members will get nothing though records wait: the group has reached its limit, and all that it may have is delayed.
+    fileprivate var nextTry: Duration {
+        guard case .active = state, window.endOffset < readableEnd.rawValue else { return .zero }
+        return window.delayWithoutRoom(at: loop.now) ?? .zero
+    }
+}

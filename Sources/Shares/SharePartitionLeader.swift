@@ -1,0 +1,365 @@
+// The driver of one window: reads its stored state, writes the changes, and calls it when a lock or a delay ends. `SharePartitionLeader+Delivery`
+// reads the records that members get, `DeadLetters` writes those that are given up.
+//
+// Owner: the loop of the group.
+
+import Basics
+import ClusterImage
+import Configuration
+import Coordination
+import Environment
+import Log
+import Metadata
+import Monitoring
+import Operations
+import Replicas
+import Replication
+import WireProtocol
+
+final class SharePartitionLeader {
+    enum State {
+        /// The stored state is being read. Fetches wait.
+        case loading
+        case active
+        /// There is no state for this leader. The next fetch gets the error, and another one tries again.
+        case failed(ErrorCode)
+        /// Others lead the partition, or nobody needs the window.
+        case closed
+    }
+
+    let key: TopicIdPartition
+    let replica: Partition
+    let leaderEpoch: LeaderEpoch
+    /// The group also has a reference to this object until it removes the partition. This reference keeps the group for calls
+    /// that are still in flight then.
+    let group: LocalShareGroup
+    private(set) var state = State.loading
+    /// The window is compared with the stored state. Members get no records meanwhile, but may acknowledge those that they have.
+    private(set) var isVerifying = false
+    var window: SharePartition
+    /// Completions of the acknowledgements that the next write stores.
+    private var waiting: [(ShareResult) -> Void] = []
+    /// Completions of the acknowledgements in the write in flight.
+    private var inFlight: [(ShareResult) -> Void] = []
+    private var timer: (token: TimerToken, deadline: Instant)?
+    private var writeRetry: Duration = SharePartitionLeader.retryDelayMin
+    private var isWaitingToRetry = false
+    private var lastWrite = Instant(nanoseconds: .min)
+    /// Until then the last stored write counts as proof that no other broker leads the partition.
+    private var confirmedUntil = Instant(nanoseconds: .min)
+    private var growth: Partition.WatchToken?
+    lazy var deadLetters = DeadLetters(self)
+    /// Whether the pool reads keys and priorities.
+    var isReadingTraits = false
+    /// Why the pool could not read the next ones, until a member has got the error.
+    var traitsError: ErrorCode?
+
+    private static let retryDelayMin = Duration.milliseconds(100)
+    private static let retryDelayMax = Duration.seconds(10)
+    private static let confirmationTime = Duration.seconds(1)
+    /// A stored write that took longer proves nothing: its response may have waited for a way to this broker.
+    private static let confirmationAgeMax = Duration.seconds(5)
+
+    init(_ group: LocalShareGroup, _ key: TopicIdPartition, _ replica: Partition, _ leaderEpoch: LeaderEpoch) {
+        (self.group, self.key, self.replica, self.leaderEpoch) = (group, key, replica, leaderEpoch)
+        window = SharePartition(startOffset: 0, stateEpoch: 0, group.settings.window)
+    }
+
+    var context: LoopContext { group.context }
+    private var states: ShareStateClient { group.localGroups.states }
+    var loop: any EventLoop { group.loop }
+    var moment: Moment { Moment(now: loop.now, wallClock: context.node.wallClock) }
+    private var stateKey: SharePartitionKey { SharePartitionKey(groupId: group.id, topicId: key.topicId, partition: key.partition) }
+    var isClosed: Bool { if case .closed = state { true } else { false } }
+
+    // MARK: Stored state
+
+    /// Reads the state. From then on its coordinator rejects writes of earlier leaders.
+    func load() {
+        state = .loading
+        states.read(stateKey, leaderEpoch: leaderEpoch.rawValue) { [self] result in
+            guard !isClosed else { return }
+            switch result {
+            case .success(let stored): begin(with: stored)
+            case .failure(let error) where error.code.endsWindow: fail(error.code)
+            case .failure(let error):
+                // Members wait as for new records. Some clients end at an error of the coordinator.
+                logProblem(error.code)
+                _ = loop.schedule(at: loop.now + SharePartitionLeader.retryDelayMin) { [weak self] in
+                    if let self, !isClosed { load() }
+                }
+            }
+        }
+    }
+
+    private func fail(_ code: ErrorCode) {
+        logProblem(code)
+        state = .failed(code)
+        group.serveParked()
+    }
+
+    private func logProblem(_ code: ErrorCode) {
+        context.logger.warning(
+            "share", "cannot find where a share group is in a partition; trying again",
+            [("group", group.id), ("partition", "\(replica.id)"), ("code", "\(code)")], atMostEvery: .seconds(10))
+    }
+
+    private func begin(with stored: ShareState) {
+        guard let start = stored.startOffset else { return findStart(stored.stateEpoch) }
+        activate(SharePartition(stored, startOffset: start, group.settings.window, moment))
+    }
+
+    private func activate(_ window: SharePartition) {
+        self.window = window
+        state = .active
+        update()
+        group.serveParked()
+    }
+
+    /// Decides where the group begins. Members get records when that is stored: another leader would decide anew.
+    private func findStart(_ stateEpoch: Int32) {
+        let finish = { (offset: Offset) in
+            self.activate(SharePartition(startOffset: offset.rawValue, stateEpoch: stateEpoch, self.group.settings.window))
+        }
+        switch group.settings.start {
+        case .earliest: finish(replica.log.startOffset)
+        case .latest: finish(replica.highWatermark)
+        case .age(let age):
+            let time = Timestamp(milliseconds: context.node.wallClock.milliseconds - age.wholeMilliseconds)
+            let (replica, limit) = (replica, replica.highWatermark)
+            runOnPool {
+                Result { () throws(StorageError) in try replica.log.firstOffset(atOrAfter: time, limit: limit, .mayBlock)?.offset }
+            } then: { found in
+                switch found {
+                case .success(let offset): finish(offset ?? limit)
+                case .failure: self.fail(.kafkaStorageError)
+                }
+            }
+        }
+    }
+
+    /// Compares the window with the stored state, which may have been set from outside while the group had no members. The window is given
+    /// up if it belongs to another state; the next fetch reads that.
+    func verify() {
+        guard case .active = state, !isVerifying else { return }
+        isVerifying = true
+        states.read(stateKey, leaderEpoch: leaderEpoch.rawValue) { [self] result in
+            guard !isClosed else { return }
+            isVerifying = false
+            switch result {
+            case .success(let stored): if !window.continues(stored) { group.remove(self) }
+            // Without the coordinator nobody can have changed the state, and each write asks again.
+            case .failure(let error): if error.code.endsWindow { group.remove(self) }
+            }
+            group.serveParked()
+        }
+    }
+
+    /// Whether no other broker can have led the partition for long. While no controller is known to have this broker as a leader, the
+    /// coordinator of the state must say so: it refuses a leader when another one has read the state.
+    var isConfirmed: Bool { loop.now < max(context.node.sessionEnd, confirmedUntil) }
+
+    /// Asks the coordinator of the state whether this broker still leads the partition. Waiting fetches learn it.
+    func confirm() {
+        guard !window.isWriting else { return }
+        window.requestWrite()
+        update()
+    }
+
+    /// Runs `work` on the pool, then `then` here, unless the window was closed meanwhile.
+    func runOnPool<Value: Sendable>(_ work: @escaping @Sendable () -> Value, then: @escaping (Value) -> Void) {
+        context.runOnPool(work) { if !self.isClosed { then($0) } }
+    }
+
+    // MARK: Changes
+
+    /// Records acknowledgements of a member. `completion` runs when they are stored, or cannot be.
+    func acknowledge(
+        _ acknowledgements: [ShareAcknowledgement], by holders: [Int32], _ completion: @escaping (ShareResult) -> Void
+    ) {
+        guard case .active = state else { return completion(ShareResult(.unknownTopicOrPartition)) }
+        window.updateLogStart(replica.log.startOffset.rawValue)
+        do throws(ShareAcknowledgeError) {
+            guard try window.acknowledge(acknowledgements, by: holders, moment) else { return completion(ShareResult(.none)) }
+            for acknowledgement in acknowledgements { group.localGroups.counters.count(acknowledgement) }
+            waiting.append(completion)
+            update()
+        } catch {
+            completion(ShareResult(error))
+        }
+    }
+
+    func release(_ holder: Int32) {
+        guard !isClosed else { return }
+        handle(window.release(holder, moment))
+    }
+
+    func handle(_ returned: SharePartition.Returned) {
+        update()
+        if returned.isDeliverable { group.serveParked() }
+    }
+
+    /// Begins what the state of the window asks for: a write, a timer, dead letters.
+    func update() {
+        guard case .active = state else { return }
+        write()
+        arm()
+        deadLetters.begin()
+    }
+
+    private func write() {
+        guard !isWaitingToRetry, let write = window.beginWrite(moment) else { return }
+        (inFlight, waiting) = (waiting, [])
+        lastWrite = loop.now
+        states.write(stateKey, write, stateEpoch: window.stateEpoch, leaderEpoch: leaderEpoch.rawValue) { [self] code in
+            finishWrite(code)
+        }
+    }
+
+    private func finishWrite(_ code: ErrorCode) {
+        guard !isClosed else { return }
+        let finished = inFlight
+        inFlight = []
+        let result = ShareResult(code.forMembers)
+        if code.endsWindow {
+            group.remove(self)
+            for completion in finished { completion(result) }
+            return group.serveParked()
+        }
+        let wasConfirmed = isConfirmed
+        let returned = window.finishWrite(isStored: code == .none, moment)
+        for completion in finished { completion(result) }
+        if code == .none {
+            writeRetry = SharePartitionLeader.retryDelayMin
+            confirmedUntil = min(
+                loop.now + SharePartitionLeader.confirmationTime, lastWrite + SharePartitionLeader.confirmationAgeMax)
+            if !wasConfirmed { group.serveParked() }
+        } else {
+            context.logger.warning(
+                "share", "cannot store the state of a share partition; trying again",
+                [("group", group.id), ("partition", "\(replica.id)"), ("code", "\(code)")], atMostEvery: .seconds(10))
+            isWaitingToRetry = true
+            _ = loop.schedule(at: loop.now + writeRetry) { [weak self] in
+                self?.isWaitingToRetry = false
+                self?.update()
+            }
+            writeRetry = min(writeRetry * 2, SharePartitionLeader.retryDelayMax)
+        }
+        handle(returned)
+        group.removeIfUnused(self)
+    }
+
+    // MARK: Time
+
+    /// Sets the timer, unless it fires early enough.
+    private func arm() {
+        guard let deadline = window.nextDeadline else { return }
+        if let timer {
+            guard deadline < timer.deadline else { return }
+            loop.cancel(timer.token)
+        }
+        let token = loop.schedule(at: deadline) { [weak self] in self?.expire() }
+        timer = (token, deadline)
+    }
+
+    private func expire() {
+        timer = nil
+        guard case .active = state else { return }
+        let returned = window.expire(moment)
+        group.localGroups.counters.expired += returned.lostCount
+        handle(returned)
+        group.removeIfUnused(self)
+    }
+
+    /// Wakes the fetches of the group when the log has more records than now.
+    func watchGrowth() {
+        guard growth == nil, !isClosed else { return }
+        let owner = Confined(self, to: loop)
+        let grown: @Sendable () -> Void = {
+            owner.confinement.post {
+                guard !owner.value.isClosed else { return }
+                owner.value.growth = nil
+                owner.value.group.serveParked()
+            }
+        }
+        growth = replica.watch(above: replica.highWatermark, notify: grown)
+        if growth == nil { grown() }
+    }
+
+    // MARK: End
+
+    func updateView(_ view: ClusterView) {
+        guard replica.leaderEpoch == leaderEpoch, view.topic(key.topicId)?.replicas[key.partition] === replica else {
+            return group.remove(self)
+        }
+        window.settings = group.settings.window
+        update()
+    }
+
+    /// Whether the window can be removed, since members are gone and the stored state says all.
+    func mayEnd() -> Bool {
+        guard isIdle else { return false }
+        passMarkers()
+        return isIdle
+    }
+
+    /// Passes over what the log has behind the last record that is done, if it is nothing for members, such as the end of a transaction.
+    /// No member would come for it, and the group would seem to have a record left.
+    private func passMarkers() {
+        guard case .active = state, window.startOffset == window.endOffset, window.endOffset < readableEnd.rawValue,
+            let batches = try? read(from: Offset(window.endOffset), readableEnd, recordsMax: 500, bytesMax: 64 << 10),
+            let descriptions = try? describe(batches), window.passVoids(descriptions)
+        else { return }
+        update()
+    }
+
+    /// Whether the window has nothing that is not in the stored state.
+    private var isIdle: Bool {
+        guard case .active = state else { return true }
+        let counts = window.counts(at: loop.now)
+        return !window.isWriting && !window.needsWrite && counts.acquired + counts.delayed + counts.archiving == 0
+    }
+
+    func close() {
+        guard !isClosed else { return }
+        state = .closed
+        if let timer { loop.cancel(timer.token) }
+        timer = nil
+        if let growth { replica.unwatch(growth) }
+        growth = nil
+        let open = inFlight + waiting
+        (inFlight, waiting) = ([], [])
+        for completion in open { completion(ShareResult(.notLeaderOrFollower)) }
+    }
+}
+
+extension ErrorCode {
+    /// Whether a window with this error of its state is outdated. A state that is gone makes the request invalid.
+    fileprivate var endsWindow: Bool {
+        [.fencedLeaderEpoch, .fencedStateEpoch, .unknownTopicOrPartition, .groupIdNotFound, .invalidRequest].contains(self)
+    }
+
+    /// The error that members get for their acknowledgements if the coordinator of the state has refused these.
+    fileprivate var forMembers: ErrorCode {
+        switch self {
+        case .none, .groupIdNotFound, .unknownTopicOrPartition, .kafkaStorageError: self
+        case .coordinatorLoadInProgress, .coordinatorNotAvailable, .notCoordinator: .coordinatorNotAvailable
+        case .fencedLeaderEpoch, .fencedStateEpoch: .notLeaderOrFollower
+        default: .unknownServerError
+        }
+    }
+}
+
+extension ShareResult {
+    fileprivate init(_ error: ShareAcknowledgeError) {
+        switch error {
+        case .notDelivered(let offset):
+            self.init(.invalidRequest, "The record at offset \(offset) was not delivered to any member.")
+        case .notHeld(let offset):
+            self.init(
+                .invalidRecordState, "The member does not have the record at offset \(offset), or has acknowledged it already.")
+        case .renewalIsOff:
+            self.init(.invalidRecordState, "The group renews no locks: share.renew.acknowledge.enable is false.")
+        }
+    }
+}

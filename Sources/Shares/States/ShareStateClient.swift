@@ -1,0 +1,239 @@
+// Reads and writes the stored states of share partitions from any broker. A call goes to the broker that coordinates the state,
+// and is repeated until a deadline while there is no such broker or it does not respond.
+//
+// Owner: a loop.
+
+import Basics
+import Coordinators
+import Environment
+import Operations
+import Peers
+import Replicas
+package import WireProtocol
+
+/// How far the work on a share partition is done.
+package struct ShareStateSummary: Hashable, Sendable {
+    var stateEpoch: Int32
+    /// The epoch of the leader that has read the state last.
+    package var leaderEpoch: Int32
+    /// Nil if no record was delivered yet.
+    package var startOffset: Int64?
+    package var completeCount: Int32?
+}
+
+package final class ShareStateClient {
+    fileprivate let context: LoopContext
+    fileprivate let coordinators: ShareStateCoordinators
+    private var isCreatingTopic = false
+    private lazy var reads = ShareStateSender<ReadShareGroupStateRequest>(self)
+    private lazy var writes = ShareStateSender<WriteShareGroupStateRequest>(self)
+    private lazy var initializations = ShareStateSender<InitializeShareGroupStateRequest>(self)
+    private lazy var deletions = ShareStateSender<DeleteShareGroupStateRequest>(self)
+    private lazy var summaries = ShareStateSender<ReadShareGroupStateSummaryRequest>(self)
+
+    init(_ context: LoopContext, _ coordinators: ShareStateCoordinators) {
+        (self.context, self.coordinators) = (context, coordinators)
+    }
+
+    /// The topic of the states; nil if there is none.
+    var topic: TopicView? { context.view.topic(CoordinatorTopic.shares.name) }
+
+    /// The broker that coordinates the state of `key`; nil while there is none. The first call makes the topic of the states.
+    fileprivate func coordinator(of key: SharePartitionKey) -> NodeId? {
+        if topic == nil, !isCreatingTopic {
+            isCreatingTopic = true
+            CoordinatorTopic.shares.createIfMissing(context) { [weak self] in self?.isCreatingTopic = false }
+        }
+        return context.peers.coordinator(of: key.description, in: .shares)
+    }
+
+    /// Reads the state for a leader in `leaderEpoch`. From then on the state takes nothing from leaders of earlier epochs.
+    func read(
+        _ key: SharePartitionKey, leaderEpoch: Int32, completion: @escaping (Result<ShareState, ShareStateError>) -> Void
+    ) {
+        reads.send(ReadShareGroupStateRequest.PartitionData { $0.leaderEpoch = leaderEpoch }, of: key) { result in
+            completion(
+                result.map {
+                    ShareState(
+                        stateEpoch: $0.stateEpoch, startOffset: $0.startOffset.ifNotNegative,
+                        batches: $0.stateBatches.compactMap { ShareStateBatch($0) })
+                })
+        }
+    }
+
+    /// Stores what a leader has changed. Writes for one partition arrive in order, one after the other. `completion` gets `.none`, or an
+    /// error: `.fencedLeaderEpoch` and `.fencedStateEpoch` say that the caller's window is outdated.
+    func write(
+        _ key: SharePartitionKey, _ change: ShareWrite, stateEpoch: Int32, leaderEpoch: Int32,
+        completion: @escaping (ErrorCode) -> Void
+    ) {
+        let question = WriteShareGroupStateRequest.PartitionData {
+            $0.stateEpoch = stateEpoch
+            $0.leaderEpoch = leaderEpoch
+            $0.startOffset = change.startOffset
+            $0.deliveryCompleteCount = change.completeCount
+            $0.stateBatches = change.batches.map { WriteShareGroupStateRequest.StateBatch($0) }
+        }
+        writes.send(question, of: key) { completion($0.code) }
+    }
+
+    /// Begins the state anew. Without `startOffset` the settings of the group decide where its first leader begins.
+    func initialize(
+        _ key: SharePartitionKey, stateEpoch: Int32, startOffset: Int64?, completion: @escaping (ErrorCode) -> Void
+    ) {
+        let question = InitializeShareGroupStateRequest.PartitionData {
+            $0.stateEpoch = stateEpoch
+            $0.startOffset = startOffset ?? -1
+        }
+        initializations.send(question, of: key) { completion($0.code) }
+    }
+
+    /// Deletes the state. It is a success if there is none.
+    func delete(_ key: SharePartitionKey, completion: @escaping (ErrorCode) -> Void) {
+        deletions.send(DeleteShareGroupStateRequest.PartitionData(), of: key) { completion($0.code) }
+    }
+
+    package func summarize(_ key: SharePartitionKey, completion: @escaping (Result<ShareStateSummary, ShareStateError>) -> Void) {
+        // Without the topic there is no state, and a read must not create it.
+        guard topic != nil else {
+            return context.loop.runNext { completion(.success(ShareStateSummary(stateEpoch: 0, leaderEpoch: 0))) }
+        }
+        summaries.send(ReadShareGroupStateSummaryRequest.PartitionData { $0.leaderEpoch = -1 }, of: key) { result in
+            completion(
+                result.map {
+                    ShareStateSummary(
+                        stateEpoch: $0.stateEpoch, leaderEpoch: $0.leaderEpoch, startOffset: $0.startOffset.ifNotNegative,
+                        completeCount: $0.deliveryCompleteCount.ifNotNegative)
+                })
+        }
+    }
+}
+
+/// Sends the calls of one kind. Those of one turn of the loop share a request for each broker and group. A partition has one call in flight;
+/// the next ones wait for its result.
+private final class ShareStateSender<Request: ShareStateRequest> {
+    typealias Question = Request.Topic.Partition
+    typealias Outcome = Result<Request.Response.Topic.Partition, ShareStateError>
+
+    private final class Pending {
+        let key: SharePartitionKey
+        let question: Question
+        let deadline: Instant
+        let completion: (Outcome) -> Void
+        var retryDelay: Duration = .milliseconds(20)
+
+        init(_ key: SharePartitionKey, _ question: Question, deadline: Instant, _ completion: @escaping (Outcome) -> Void) {
+            self.key = key
+            self.question = question
+            self.deadline = deadline
+            self.completion = completion
+        }
+    }
+
+    private struct Destination: Hashable, Comparable {
+        var broker: NodeId
+        var groupId: String
+
+        static func < (left: Destination, right: Destination) -> Bool {
+            (left.broker, left.groupId) < (right.broker, right.groupId)
+        }
+    }
+
+    /// Time after which a call fails if no coordinator has decided it.
+    private static var timeout: Duration { .seconds(15) }
+    private static var retryDelayMax: Duration { .seconds(1) }
+    /// Calls that may wait. More than one for each partition that this node leads is rare.
+    private static var waitingMax: Int { 100_000 }
+    /// Partitions that one request names.
+    private static var requestMax: Int { 1000 }
+
+    private let context: LoopContext
+    private unowned let client: ShareStateClient
+    /// The calls of each partition; the first one is in flight.
+    private var queues: [SharePartitionKey: [Pending]] = [:]
+    private var waitingCount = 0
+    /// The calls that leave at the end of this turn of the loop.
+    private var leaving: [Pending] = []
+
+    init(_ client: ShareStateClient) { (self.client, context) = (client, client.context) }
+
+    /// Asks the coordinator of `key`, which names the partition of `question`. `completion` runs once, after this function has returned.
+    func send(_ question: Question, of key: SharePartitionKey, _ completion: @escaping (Outcome) -> Void) {
+        guard waitingCount < ShareStateSender.waitingMax else {
+            return context.loop.runNext { completion(.failure(ShareStateError(.coordinatorNotAvailable))) }
+        }
+        waitingCount += 1
+        var question = question
+        question.partition = key.partition
+        let pending = Pending(key, question, deadline: context.loop.now + ShareStateSender.timeout, completion)
+        queues[key, default: []].append(pending)
+        if queues[key]?.count == 1 { begin(pending) }
+    }
+
+    private func begin(_ pending: Pending) {
+        leaving.append(pending)
+        guard leaving.count == 1 else { return }
+        context.loop.runNext { [weak self] in self?.sendLeaving() }
+    }
+
+    private func sendLeaving() {
+        let calls = leaving
+        leaving = []
+        var byDestination: [Destination: [Pending]] = [:]
+        for pending in calls {
+            if let broker = client.coordinator(of: pending.key) {
+                byDestination[Destination(broker: broker, groupId: pending.key.groupId), default: []].append(pending)
+            } else {
+                retry(pending, .coordinatorNotAvailable)
+            }
+        }
+        for (destination, calls) in byDestination.sorted(by: { $0.key < $1.key }) {
+            for start in stride(from: 0, to: calls.count, by: ShareStateSender.requestMax) {
+                send(Array(calls[start..<min(start + ShareStateSender.requestMax, calls.count)]), to: destination)
+            }
+        }
+    }
+
+    private func send(_ calls: [Pending], to destination: Destination) {
+        let request = Request(destination.groupId, calls.map { ($0.key.topicId, $0.question) })
+        context.peers.ask(destination.broker, request, .shares, timeout: .seconds(10), here: client.coordinators.ask) {
+            [weak self] in
+            self?.handle($0, to: calls, destination)
+        }
+    }
+
+    private func handle(_ response: Request.Response?, to calls: [Pending], _ destination: Destination) {
+        let results = response?.results(of: destination.groupId) ?? [:]
+        for pending in calls {
+            let result = results[pending.key]
+            switch result?.errorCode ?? .coordinatorNotAvailable {
+            case .coordinatorNotAvailable, .coordinatorLoadInProgress, .notCoordinator:
+                retry(pending, result?.errorCode ?? .coordinatorNotAvailable)
+            case let code: finish(pending, result.flatMap { code.isError ? nil : .success($0) } ?? .failure(ShareStateError(code)))
+            }
+        }
+    }
+
+    /// Tries again after a delay, or gives up at the deadline.
+    private func retry(_ pending: Pending, _ code: ErrorCode) {
+        let loop = context.loop
+        guard loop.now + pending.retryDelay < pending.deadline else { return finish(pending, .failure(ShareStateError(code))) }
+        _ = loop.schedule(at: loop.now + pending.retryDelay) { [weak self] in self?.begin(pending) }
+        pending.retryDelay = min(pending.retryDelay * 2, ShareStateSender.retryDelayMax)
+    }
+
+    private func finish(_ pending: Pending, _ result: Outcome) {
+        let key = pending.key
+        waitingCount -= 1
+        var queue = queues[key] ?? []
+        queue.removeFirst()
+        queues[key] = queue.isEmpty ? nil : queue
+        if let next = queue.first { begin(next) }
+        pending.completion(result)
+    }
+}
+
+extension Result where Failure == ShareStateError {
+    /// The error code; `.none` for a success.
+    package var code: ErrorCode { if case .failure(let error) = self { error.code } else { .none } }
+}

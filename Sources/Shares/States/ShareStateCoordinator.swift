@@ -1,0 +1,145 @@
+// The share coordinator of one partition of `__share_group_state`: the states of the share partitions that belong to it. The
+// files beside this one decide the calls.
+//
+// A state is written whole at first and after many updates. Then nothing before that snapshot is needed, and the log loses what
+// no state needs.
+
+package import Basics
+package import Coordination
+package import WireProtocol
+
+package typealias ShareStateResult = CoordinatorResult<ShareStateRecord>
+package typealias ShareStateToken = ReplyToken<ShareStateReply>
+
+package enum ShareStateReply: Sendable, Equatable {
+    case done
+    case state(ShareState)
+    /// Nil for a partition without a state.
+    case summary(StoredShareState?)
+    case refused(ErrorCode, reason: String)
+}
+
+/// What the node has to do for a coordinator.
+package enum ShareStateEffect: Hashable, Sendable {
+    /// No state needs the records of the log below this offset.
+    case prune(below: Offset)
+}
+
+package struct ShareStateCoordinator: CoordinatorCore {
+    /// The most states of one partition.
+    static let statesMax = 1_000_000
+    /// Snapshots that one turn writes because of their age.
+    private static let turnMax = 500
+
+    package private(set) var states: [SharePartitionKey: StoredShareState] = [:]
+    package var settings: ShareStateSettings
+    /// The number of states for each topic.
+    private var topics: [Uuid: Int] = [:]
+    private var offsets = SnapshotOffsets()
+    private var lastPruned = Offset.zero
+    private var effects: [ShareStateEffect] = []
+    /// Whether a call has written since the last look for old snapshots.
+    private var hasNewRecords = false
+    private var nextPrune: Instant?
+    private var nextSnapshots: Instant?
+    /// States whose snapshots are old, and not yet written anew.
+    private var outdated: [SharePartitionKey] = []
+
+    package init(_ settings: ShareStateSettings) { self.settings = settings }
+
+    // MARK: Records
+
+    package mutating func replay(_ record: ShareStateRecord, _ moment: Moment) {
+        switch record {
+        case .snapshot(let key, nil):
+            guard states.removeValue(forKey: key) != nil else { return }
+            let count = (topics[key.topicId] ?? 1) - 1
+            topics[key.topicId] = count > 0 ? count : nil
+        case .snapshot(let key, let value?):
+            if states[key] == nil { topics[key.topicId, default: 0] += 1 }
+            states[key] = StoredShareState(value)
+        // An update before the first snapshot is outdated: the log has lost an older snapshot, or the state was deleted.
+        case .update(let key, let value): states[key]?.apply(value)
+        case .other: break
+        }
+    }
+
+    package mutating func loaded(_ record: ShareStateRecord, at offset: Offset) {
+        if case .snapshot(let key, let value) = record { offsets.load(key, at: offset, isTombstone: value == nil) }
+    }
+
+    mutating func emit(_ record: ShareStateRecord, _ result: inout ShareStateResult, _ moment: Moment) {
+        replay(record, moment)
+        if case .snapshot(let key, let value) = record { offsets.decide(key, isTombstone: value == nil) }
+        result.records.append(record)
+        result.endPart()
+        hasNewRecords = true
+    }
+
+    package mutating func recorded(in number: UInt64) { offsets.recorded(in: number) }
+
+    package mutating func committed(_ number: UInt64, at offset: Offset) {
+        offsets.committed(number, at: offset) { states[$0] != nil }
+    }
+
+    /// No call waits for another one.
+    package mutating func cancelReply(_ request: RequestNumber) {}
+
+    package mutating func takeEffects() -> [ShareStateEffect] {
+        guard !effects.isEmpty else { return [] }
+        defer { effects = [] }
+        return effects
+    }
+
+    // MARK: Time
+
+    package mutating func loaded(_ moment: Moment) -> ShareStateResult {
+        nextPrune = moment.now + settings.pruneInterval
+        nextSnapshots = moment.now + settings.snapshotInterval
+        hasNewRecords = true
+        return ShareStateResult()
+    }
+
+    package var nextDeadline: Instant? { [nextPrune, nextSnapshots].compactMap(\.self).min() }
+
+    package mutating func tick(_ moment: Moment) -> ShareStateResult {
+        var result = ShareStateResult()
+        if let due = nextSnapshots, due <= moment.now { writeOldSnapshots(&result, moment) }
+        if let due = nextPrune, due <= moment.now {
+            nextPrune = moment.now + settings.pruneInterval
+            if let offset = offsets.oldestNeeded, offset > lastPruned {
+                lastPruned = offset
+                effects.append(.prune(below: offset))
+            }
+        }
+        return result
+    }
+
+    /// States that nobody changes keep the log from being pruned. Nothing is written while the whole partition is quiet.
+    private mutating func writeOldSnapshots(_ result: inout ShareStateResult, _ moment: Moment) {
+        if outdated.isEmpty, hasNewRecords {
+            let limit = moment.wallClock.milliseconds - settings.snapshotInterval.wholeMilliseconds
+            outdated = states.filter { $0.value.snapshotMs <= limit }.keys.sorted(by: >)
+            hasNewRecords = false
+        }
+        let wasQuiet = !hasNewRecords
+        for key in outdated.suffix(ShareStateCoordinator.turnMax).reversed() {
+            guard let stored = states[key] else { continue }
+            emit(.snapshot(key, stored.nextSnapshot(at: moment.wallClock)), &result, moment)
+        }
+        if wasQuiet { hasNewRecords = false }
+        outdated.removeLast(min(outdated.count, ShareStateCoordinator.turnMax))
+        nextSnapshots = moment.now + (outdated.isEmpty ? settings.snapshotInterval : .milliseconds(10))
+    }
+
+    // MARK: Topics
+
+    /// Deletes the states of topics that are gone.
+    package mutating func removeTopics(_ moment: Moment, where isGone: (Uuid) -> Bool) -> ShareStateResult {
+        var result = ShareStateResult()
+        let gone = Set(topics.keys.filter(isGone))
+        guard !gone.isEmpty else { return result }
+        for key in states.keys.filter({ gone.contains($0.topicId) }).sorted() { emit(.snapshot(key, nil), &result, moment) }
+        return result
+    }
+}

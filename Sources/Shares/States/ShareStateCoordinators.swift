@@ -1,0 +1,118 @@
+// The coordinators of the states of share partitions on this node: their configuration, and the way of a request to them. Each decides
+// its part of it.
+
+import Basics
+import ClusterImage
+import Configuration
+import Coordination
+import Coordinators
+import Environment
+import Log
+import Metadata
+import Operations
+import Peers
+import Records
+import Replicas
+import Replication
+package import WireProtocol
+
+/// Owner: a loop.
+package final class ShareStateCoordinators {
+    private let context: LoopContext
+    let driver: CoordinatorDriver<ShareStateCoordinator>
+
+    init(_ context: LoopContext, among drivers: PerLoop<CoordinatorDriver<ShareStateCoordinator>>) {
+        self.context = context
+        driver = CoordinatorDriver(.shares(context.node.configuration), context, among: drivers)
+        driver.perform = { [unowned self] effect, term in
+            if case .prune(let offset) = effect, let replica = driver.replica(term) { prune(replica.log, below: offset) }
+        }
+    }
+
+    private func prune(_ log: PartitionLog, below offset: Offset) {
+        let logger = context.logger
+        context.node.environment.pool.run {
+            do throws(StorageError) {
+                // The recovery point must not lie below the new log start offset.
+                try log.sync()
+                log.advanceStart(to: offset)
+            } catch {
+                logger.warning("coordinator", "cannot sync the log of share states to prune it", [("reason", "\(error)")])
+            }
+        }
+    }
+
+    /// Asks the coordinators of this node. Other coordinators' partitions get NOT_COORDINATOR.
+    package func ask<Request: ShareStateRequest>(_ request: Request, then completion: @escaping (Request.Response) -> Void) {
+        let count = request.topics.reduce(0) { $0 + $1.partitions.count }
+        guard !request.groupId.isEmpty, count > 0, !request.topics.contains(where: \.partitions.isEmpty) else {
+            return completion(Request.Response())
+        }
+        var replies = request.topics.map { [ShareStateReply](repeating: .done, count: $0.partitions.count) }
+        var remaining = count
+        for (first, topic) in request.topics.enumerated() {
+            for (second, question) in topic.partitions.enumerated() {
+                let key = SharePartitionKey(groupId: request.groupId, topicId: topic.topicId, partition: question.partition)
+                ask(question, about: key) {
+                    replies[first][second] = $0
+                    remaining -= 1
+                    if remaining == 0 { completion(Request.Response(request.topics, replies)) }
+                }
+            }
+        }
+    }
+
+    private func ask(
+        _ question: some ShareStateQuestion, about key: SharePartitionKey, then completion: @escaping (ShareStateReply) -> Void
+    ) {
+        guard key.partition >= 0 else {
+            return completion(.refused(.invalidRequest, reason: "The number of a partition is never negative."))
+        }
+        let exists = context.view.topic(key.topicId)?.image.partitions[key.partition] != nil
+        let asked = Question<ShareStateCoordinator>({ question.decide(&$0, key, topicExists: exists, $1, $2) }) { outcome in
+            switch outcome {
+            case .success(let reply): completion(reply)
+            case .failure(let error): completion(.refused(error.code, reason: error.code.message))
+            }
+        }
+        driver.ask(key.description, asked)
+    }
+}
+
+extension CoordinatorKind<ShareStateCoordinator> {
+    fileprivate static func shares(_ node: NodeConfiguration) -> CoordinatorKind {
+        var settings = ShareStateSettings()
+        settings.updatesPerSnapshot = node.int("share.coordinator.snapshot.update.records.per.snapshot")
+        settings.snapshotInterval = .milliseconds(Int64(node.int("share.coordinator.cold.partition.snapshot.interval.ms")))
+        settings.pruneInterval = .milliseconds(Int64(node.int("share.coordinator.state.topic.prune.interval.ms")))
+        let fixed = settings
+        let current = { @Sendable (view: ClusterView) in
+            var settings = fixed
+            let topic = view.topic(CoordinatorTopic.shares.name)
+            settings.recordBytesMax = topic?.configuration.messageBytesMax ?? settings.recordBytesMax
+            return settings
+        }
+        return CoordinatorKind(
+            topic: .shares,
+            compression: CompressionType(rawValue: node.int("share.coordinator.state.topic.compression.codec")) ?? .none,
+            batchBytesMax: { current($0).recordBytesMax },
+            commitTimeout: .milliseconds(Int64(node.int("share.coordinator.write.timeout.ms"))),
+            makeCore: { ShareStateCoordinator(current($0)) },
+            updateView: { core, view, moment in
+                core.settings = current(view)
+                return core.removeTopics(moment) { view.topic($0) == nil }
+            })
+    }
+}
+
+extension ShareStateResponse {
+    fileprivate init(_ topics: [some ShareStateTopic], _ replies: [[ShareStateReply]]) {
+        self.init()
+        results = zip(topics, replies).map { topic, replies in
+            var result = Topic()
+            result.topicId = topic.topicId
+            result.partitions = zip(topic.partitions, replies).map { Topic.Partition($0.partition, $1) }
+            return result
+        }
+    }
+}
