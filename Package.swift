@@ -30,9 +30,10 @@ let rooms: [String: [String]] = [
     "Replication": ["Log"],
     "Coordination": ["Records"],
     "Patterns": ["CRe2"],
-    "Groups": ["Coordination", "ClusterImage", "Patterns"],
+    "Groups": ["Coordination", "ClusterImage", "Patterns", "CXxHash"],
     "Transactions": ["Coordination", "WireProtocol"],
-    "Security": ["WireProtocol", "Environment", "COpenSsl", "CCurl"],
+    "Web": ["Bytes", "CCurl"],
+    "Security": ["WireProtocol", "Environment", "Web", "COpenSsl"],
     "Channel": ["WireProtocol", "Environment"],
     "Telemetry": ["ClusterImage", "Records", "Patterns", "Environment"],
     "Reactor": ["Environment", "CLinux", "CRevision"],
@@ -49,7 +50,8 @@ let rooms: [String: [String]] = [
     "Listeners": ["Monitoring"],
     "Serving": ["Listeners", "Shares", "Telemetry"],
     "Administration": ["Serving"],
-    "Broker": ["Administration", "CPcre2"],
+    "Amqp": ["Listeners"],
+    "Broker": ["Administration", "Amqp", "CPcre2"],
     "Console": ["Client", "Http", "Security", "Configuration"],
     "Admin": ["Broker", "Console"],
     "Commands": ["Client", "Log", "Http", "Security", "Configuration"],
@@ -67,9 +69,9 @@ func dependencies(_ names: [String]) -> [Target.Dependency] {
 
 /// What no record passes on its way. `make run` does not optimize it, so that the first build takes half the time.
 let quickRooms: Set<String> = [
-    "Access", "Admin", "Administration", "Authorization", "Broker", "Client", "ClusterImage", "Commands", "Configuration",
+    "Access", "Admin", "Administration", "Amqp", "Authorization", "Broker", "Client", "ClusterImage", "Commands", "Configuration",
     "Console", "Controller", "Coordination", "Coordinators", "Groups", "Http", "MartletClient", "Metadata", "Monitoring",
-    "Peers", "Quotas", "Raft", "Shares", "Telemetry", "Transactions", "martlet",
+    "Peers", "Quotas", "Raft", "Shares", "Telemetry", "Transactions", "Web", "martlet",
 ]
 let isQuick = Context.environment["MARTLET_QUICK"] != nil
 
@@ -114,6 +116,7 @@ func room(_ name: String) -> Target {
     case "WireProtocol": target.plugins = [.plugin(name: "GenerateProtocol")]
     case "Records":
         target.linkerSettings = debianLibraries(["z", "lz4", "zstd", "snappy"]) + [LinkerSetting.linkedLibrary("stdc++")]
+    case "Groups": target.linkerSettings = debianLibraries(["xxhash"])
     case "Http": target.linkerSettings = debianLibraries(["event_extra", "event_core"])
     case "Broker": target.linkerSettings = debianLibraries(["pcre2-8"])
     case "Console": target.resources = ["console.css", "console.js", "icon.svg"].map { Resource.embedInCode("Assets/\($0)") }
@@ -159,6 +162,7 @@ let modulesInC: [Target] = [
     library("CZstd", apt: "libzstd-dev"),
     library("CSnappy", apt: "libsnappy-dev"),
     library("CEvent", apt: "libevent-dev"),
+    library("CXxHash", apt: "libxxhash-dev"),
     library("CPcre2", apt: "libpcre2-dev"),
 ]
 
@@ -180,6 +184,7 @@ let testTargets: [Target] = [
     support("RecordedData", ["RunningProgram"], path: "Tests/Recorded", exclude: ["README.md", "recorded.tar.zst", "unpack"]),
     tests("AccessTests", ["Access"]),
     tests("AdminTests", ["Admin"]),
+    tests("AmqpTests", ["Amqp"]),
     tests("BasicsTests", ["Basics"]),
     tests("BrokerTests", ["Broker", "Reactor", "RecordedData", "TestKit"]),
     tests("BytesTests", ["Bytes"]),

@@ -188,20 +188,7 @@ extension DescribeLogDirsRequest: GuardedRequest {
 extension AlterReplicaLogDirsRequest: GuardedRequest {
     package mutating func restrict(to access: ClientAccess, _ form: RequestForm) -> Restriction<AlterReplicaLogDirsResponse> {
         guard !access.allows(.alter, .cluster) else { return .none }
-        return .refused(
-            AlterReplicaLogDirsResponse {
-                $0.results = dirs.flatMap(\.topics).map { topic in
-                    AlterReplicaLogDirsResponse.AlterReplicaLogDirTopicResult {
-                        $0.topicName = topic.name
-                        $0.partitions = topic.partitions.map { index in
-                            AlterReplicaLogDirsResponse.AlterReplicaLogDirPartitionResult {
-                                $0.partitionIndex = index
-                                $0.errorCode = .clusterAuthorizationFailed
-                            }
-                        }
-                    }
-                }
-            })
+        return .refused(Response { $0.results = dirs.flatMap(\.topics).map { .init(refusing: $0, .clusterAuthorizationFailed) } })
     }
 }
 

@@ -62,18 +62,7 @@ extension OffsetCommitRequest: GuardedRequest {
 
     private func refuse(_ topics: [OffsetCommitRequestTopic], _ code: ErrorCode) -> Restriction<OffsetCommitResponse> {
         guard !topics.isEmpty else { return .none }
-        let refused = topics.map { topic in
-            OffsetCommitResponse.OffsetCommitResponseTopic {
-                $0.name = topic.name
-                $0.topicId = topic.topicId
-                $0.partitions = topic.partitions.map { partition in
-                    OffsetCommitResponse.OffsetCommitResponsePartition {
-                        $0.partitionIndex = partition.partitionIndex
-                        $0.errorCode = code
-                    }
-                }
-            }
-        }
+        let refused = topics.map { OffsetCommitResponse.OffsetCommitResponseTopic(refusing: $0, code) }
         // Nothing is left that the coordinator could look at, and it must not answer for a group that the client may not use.
         guard !self.topics.isEmpty else { return .refused(OffsetCommitResponse { $0.topics = refused }) }
         return .partly { $0.topics += refused }
@@ -91,17 +80,7 @@ extension OffsetDeleteRequest: GuardedRequest {
         guard !refused.isEmpty else { return .none }
         return .partly { response in
             guard !response.errorCode.isError else { return }
-            response.topics += refused.map { topic in
-                OffsetDeleteResponse.OffsetDeleteResponseTopic {
-                    $0.name = topic.name
-                    $0.partitions = topic.partitions.map { partition in
-                        OffsetDeleteResponse.OffsetDeleteResponsePartition {
-                            $0.partitionIndex = partition.partitionIndex
-                            $0.errorCode = .topicAuthorizationFailed
-                        }
-                    }
-                }
-            }
+            response.topics += refused.map { .init(refusing: $0, .topicAuthorizationFailed) }
         }
     }
 }
@@ -163,26 +142,13 @@ extension DescribeGroupsRequest: GuardedRequest {
             for index in response.groups.indices {
                 access.limit(&response.groups[index].authorizedOperations, Resource(.group, response.groups[index].groupId))
             }
-            response.groups += refused.map { group in
-                DescribeGroupsResponse.DescribedGroup {
-                    $0.groupId = group
-                    $0.errorCode = .groupAuthorizationFailed
-                }
-            }
+            response.groups += refused.map { .init(refusing: $0, .groupAuthorizationFailed) }
         }
     }
 }
 
 extension ConsumerGroupDescribeRequest: GuardedRequest {
     package mutating func restrict(to access: ClientAccess, _ form: RequestForm) -> Restriction<ConsumerGroupDescribeResponse> {
-        typealias Group = ConsumerGroupDescribeResponse.DescribedGroup
-        func failed(_ id: String, _ code: ErrorCode) -> Group {
-            Group {
-                $0.groupId = id
-                $0.errorCode = code
-                $0.errorMessage = code.message
-            }
-        }
         let refused = groupIds.removeRefused { access.allows(.describe, .group, $0) }
         return .partly { response in
             for index in response.groups.indices {
@@ -196,10 +162,10 @@ extension ConsumerGroupDescribeRequest: GuardedRequest {
                     access.limit(&response.groups[index].authorizedOperations, Resource(.group, group.groupId))
                 } else {
                     // The members would show topics that the client must not see.
-                    response.groups[index] = failed(group.groupId, .topicAuthorizationFailed)
+                    response.groups[index] = .init(refusing: group.groupId, .topicAuthorizationFailed, isExplained: true)
                 }
             }
-            response.groups += refused.map { failed($0, .groupAuthorizationFailed) }
+            response.groups += refused.map { .init(refusing: $0, .groupAuthorizationFailed, isExplained: true) }
         }
     }
 }
@@ -207,11 +173,6 @@ extension ConsumerGroupDescribeRequest: GuardedRequest {
 extension DeleteGroupsRequest: GuardedRequest {
     package mutating func restrict(to access: ClientAccess, _ form: RequestForm) -> Restriction<DeleteGroupsResponse> {
         let refused = groupsNames.removeRefused { access.allows(.delete, .group, $0) }
-        return .without(refused, in: \.results) { group in
-            DeleteGroupsResponse.DeletableGroupResult {
-                $0.groupId = group
-                $0.errorCode = .groupAuthorizationFailed
-            }
-        }
+        return .without(refused, in: \.results) { .init(refusing: $0, .groupAuthorizationFailed) }
     }
 }

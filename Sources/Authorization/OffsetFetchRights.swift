@@ -26,7 +26,7 @@ extension OffsetFetchRequest: GuardedRequest {
             let id = groups[index].groupId
             if groups[index].topics == nil { listed.insert(id) }
             let topics = groups[index].topics?.removeRefused { access.allows(.describe, topic: $0.name, $0.topicId) } ?? []
-            refused[id, default: []] += topics.map { .error($0, .topicAuthorizationFailed) }
+            refused[id, default: []] += topics.map { .init(refusing: $0, .topicAuthorizationFailed) }
         }
         return .partly { response in
             for index in response.groups.indices where !response.groups[index].errorCode.isError {
@@ -109,25 +109,7 @@ extension OffsetFetchResponse.OffsetFetchResponseGroup {
         Self {
             $0.groupId = asked.groupId
             $0.errorCode = code
-            $0.topics = (asked.topics ?? []).map { .error($0, ofPartitions ?? code) }
-        }
-    }
-}
-
-extension OffsetFetchResponse.OffsetFetchResponseTopics {
-    /// The same error for each partition.
-    package static func error(_ topic: OffsetFetchRequest.OffsetFetchRequestTopics, _ code: ErrorCode) -> Self {
-        Self {
-            $0.name = topic.name
-            $0.topicId = topic.topicId
-            $0.partitions = topic.partitionIndexes.map { index in
-                OffsetFetchResponse.OffsetFetchResponsePartitions {
-                    $0.partitionIndex = index
-                    $0.committedOffset = -1
-                    $0.metadata = ""
-                    $0.errorCode = code
-                }
-            }
+            $0.topics = (asked.topics ?? []).map { .init(refusing: $0, ofPartitions ?? code) }
         }
     }
 }

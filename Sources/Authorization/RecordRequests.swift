@@ -15,24 +15,9 @@ extension ProduceRequest: GuardedRequest {
     }
 
     private func refuse(_ topics: [TopicProduceData], _ code: ErrorCode) -> Restriction<ProduceResponse> {
-        typealias Topic = ProduceResponse.TopicProduceResponse
         guard !topics.isEmpty else { return .none }
         guard acks != 0 else { return .partlyWithoutResponse }
-        return .partly { response in
-            response.responses += topics.map { topic in
-                Topic {
-                    $0.name = topic.name
-                    $0.topicId = topic.topicId
-                    $0.partitionResponses = topic.partitionData.map { partition in
-                        ProduceResponse.PartitionProduceResponse {
-                            $0.index = partition.index
-                            $0.errorCode = code
-                            $0.baseOffset = -1
-                        }
-                    }
-                }
-            }
-        }
+        return .without(topics, in: \.responses) { .init(refusing: $0, code) }
     }
 }
 
@@ -54,35 +39,14 @@ extension ClientAccess {
 extension ListOffsetsRequest: GuardedRequest {
     package mutating func restrict(to access: ClientAccess, _ form: RequestForm) -> Restriction<ListOffsetsResponse> {
         let refused = topics.removeRefused { access.allows(.describe, .topic, $0.name) }
-        return .without(refused, in: \.topics) { topic in
-            ListOffsetsResponse.ListOffsetsTopicResponse {
-                $0.name = topic.name
-                $0.partitions = topic.partitions.map { partition in
-                    ListOffsetsResponse.ListOffsetsPartitionResponse {
-                        $0.partitionIndex = partition.partitionIndex
-                        $0.errorCode = .topicAuthorizationFailed
-                    }
-                }
-            }
-        }
+        return .without(refused, in: \.topics) { .init(refusing: $0, .topicAuthorizationFailed) }
     }
 }
 
 extension DeleteRecordsRequest: GuardedRequest {
     package mutating func restrict(to access: ClientAccess, _ form: RequestForm) -> Restriction<DeleteRecordsResponse> {
         let refused = topics.removeRefused { access.allows(.delete, .topic, $0.name) }
-        return .without(refused, in: \.topics) { topic in
-            DeleteRecordsResponse.DeleteRecordsTopicResult {
-                $0.name = topic.name
-                $0.partitions = topic.partitions.map { partition in
-                    DeleteRecordsResponse.DeleteRecordsPartitionResult {
-                        $0.partitionIndex = partition.partitionIndex
-                        $0.lowWatermark = -1
-                        $0.errorCode = .topicAuthorizationFailed
-                    }
-                }
-            }
-        }
+        return .without(refused, in: \.topics) { .init(refusing: $0, .topicAuthorizationFailed) }
     }
 }
 
@@ -90,17 +54,7 @@ extension OffsetForLeaderEpochRequest: GuardedRequest {
     package mutating func restrict(to access: ClientAccess, _ form: RequestForm) -> Restriction<OffsetForLeaderEpochResponse> {
         guard !access.allows(.clusterAction, .cluster, hasAlternative: true) else { return .none }
         let refused = topics.removeRefused { access.allows(.describe, .topic, $0.topic) }
-        return .without(refused, in: \.topics) { topic in
-            OffsetForLeaderEpochResponse.OffsetForLeaderTopicResult {
-                $0.topic = topic.topic
-                $0.partitions = topic.partitions.map { partition in
-                    OffsetForLeaderEpochResponse.EpochEndOffset {
-                        $0.partition = partition.partition
-                        $0.errorCode = .topicAuthorizationFailed
-                    }
-                }
-            }
-        }
+        return .without(refused, in: \.topics) { .init(refusing: $0, .topicAuthorizationFailed) }
     }
 }
 
@@ -126,17 +80,6 @@ extension InitProducerIdRequest: GuardedRequest {
 extension DescribeProducersRequest: GuardedRequest {
     package mutating func restrict(to access: ClientAccess, _ form: RequestForm) -> Restriction<DescribeProducersResponse> {
         let refused = topics.removeRefused { access.allows(.read, .topic, $0.name) }
-        return .without(refused, in: \.topics) { topic in
-            DescribeProducersResponse.TopicResponse {
-                $0.name = topic.name
-                $0.partitions = topic.partitionIndexes.map { index in
-                    DescribeProducersResponse.PartitionResponse {
-                        $0.partitionIndex = index
-                        $0.errorCode = .topicAuthorizationFailed
-                        $0.errorMessage = ErrorCode.topicAuthorizationFailed.message
-                    }
-                }
-            }
-        }
+        return .without(refused, in: \.topics) { .init(refusing: $0, .topicAuthorizationFailed, isExplained: true) }
     }
 }

@@ -20,7 +20,6 @@ extension ShareGroupHeartbeatRequest: GuardedRequest {
 
 extension ShareGroupDescribeRequest: GuardedRequest {
     package mutating func restrict(to access: ClientAccess, _ form: RequestForm) -> Restriction<ShareGroupDescribeResponse> {
-        typealias Group = ShareGroupDescribeResponse.DescribedGroup
         let refused = groupIds.removeRefused { access.allows(.describe, .group, $0) }
         return .partly { response in
             for index in response.groups.indices {
@@ -31,10 +30,10 @@ extension ShareGroupDescribeRequest: GuardedRequest {
                     access.limit(&response.groups[index].authorizedOperations, Resource(.group, group.groupId))
                 } else {
                     // The members would show topics that the client must not see.
-                    response.groups[index] = Group(refused: .topicAuthorizationFailed) { $0.groupId = group.groupId }
+                    response.groups[index] = .init(refusing: group.groupId, .topicAuthorizationFailed, isExplained: true)
                 }
             }
-            response.groups += refused.map { id in Group(refused: .groupAuthorizationFailed) { $0.groupId = id } }
+            response.groups += refused.map { .init(refusing: $0, .groupAuthorizationFailed, isExplained: true) }
         }
     }
 }
@@ -51,14 +50,7 @@ extension DescribeShareGroupOffsetsRequest: GuardedRequest {
         for index in groups.indices {
             let topics = groups[index].topics?.removeRefused { access.allows(.describe, .topic, $0.topicName) } ?? []
             guard !topics.isEmpty else { continue }
-            hidden[groups[index].groupId] = topics.map { topic in
-                Topic {
-                    $0.topicName = topic.topicName
-                    $0.partitions = topic.partitions.map { number in
-                        .init(refused: .topicAuthorizationFailed) { $0.partitionIndex = number }
-                    }
-                }
-            }
+            hidden[groups[index].groupId] = topics.map { .init(refusing: $0, .topicAuthorizationFailed, isExplained: true) }
         }
         return .partly { [hidden] response in
             for index in response.groups.indices {
@@ -74,20 +66,9 @@ extension AlterShareGroupOffsetsRequest: GuardedRequest {
     package mutating func restrict(
         to access: ClientAccess, _ form: RequestForm
     ) -> Restriction<AlterShareGroupOffsetsResponse> {
-        typealias Topic = AlterShareGroupOffsetsResponse.AlterShareGroupOffsetsResponseTopic
         guard access.allows(.read, .group, groupId) else { return .refused(.init(refused: .groupAuthorizationFailed)) }
         let refused = topics.removeRefused { access.allows(.read, .topic, $0.topicName) }
-        guard !refused.isEmpty else { return .none }
-        return .partly { response in
-            response.responses += refused.map { topic in
-                Topic {
-                    $0.topicName = topic.topicName
-                    $0.partitions = topic.partitions.map { partition in
-                        .init(refused: .topicAuthorizationFailed) { $0.partitionIndex = partition.partitionIndex }
-                    }
-                }
-            }
-        }
+        return .without(refused, in: \.responses) { .init(refusing: $0, .topicAuthorizationFailed, isExplained: true) }
     }
 }
 
@@ -97,12 +78,7 @@ extension DeleteShareGroupOffsetsRequest: GuardedRequest {
     ) -> Restriction<DeleteShareGroupOffsetsResponse> {
         guard access.allows(.delete, .group, groupId) else { return .refused(.init(refused: .groupAuthorizationFailed)) }
         let refused = topics.removeRefused { access.allows(.read, .topic, $0.topicName) }
-        guard !refused.isEmpty else { return .none }
-        return .partly { response in
-            response.responses += refused.map { topic in
-                .init(refused: .topicAuthorizationFailed) { $0.topicName = topic.topicName }
-            }
-        }
+        return .without(refused, in: \.responses) { .init(refusing: $0, .topicAuthorizationFailed, isExplained: true) }
     }
 }
 
@@ -122,10 +98,6 @@ extension ExplainedResult {
     }
 }
 
-extension ShareGroupDescribeResponse.DescribedGroup: ExplainedResult {}
 extension DescribeShareGroupOffsetsResponse.DescribeShareGroupOffsetsResponseGroup: ExplainedResult {}
-extension DescribeShareGroupOffsetsResponse.DescribeShareGroupOffsetsResponsePartition: ExplainedResult {}
 extension AlterShareGroupOffsetsResponse: ExplainedResult {}
-extension AlterShareGroupOffsetsResponse.AlterShareGroupOffsetsResponsePartition: ExplainedResult {}
 extension DeleteShareGroupOffsetsResponse: ExplainedResult {}
-extension DeleteShareGroupOffsetsResponse.DeleteShareGroupOffsetsResponseTopic: ExplainedResult {}

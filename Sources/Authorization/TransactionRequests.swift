@@ -27,17 +27,7 @@ extension AddPartitionsToTxnResponse {
         _ topics: [AddPartitionsToTxnRequest.AddPartitionsToTxnTopic], _ code: (String) -> ErrorCode
     ) -> AddPartitionsToTxnResponse {
         AddPartitionsToTxnResponse {
-            $0.resultsByTopicV3AndBelow = topics.map { topic in
-                AddPartitionsToTxnTopicResult {
-                    $0.name = topic.name
-                    $0.resultsByPartition = topic.partitions.map { index in
-                        AddPartitionsToTxnPartitionResult {
-                            $0.partitionIndex = index
-                            $0.partitionErrorCode = code(topic.name)
-                        }
-                    }
-                }
-            }
+            $0.resultsByTopicV3AndBelow = topics.map { .init(refusing: $0, code($0.name)) }
         }
     }
 }
@@ -58,34 +48,13 @@ extension EndTxnRequest: GuardedRequest {
 
 extension TxnOffsetCommitRequest: GuardedRequest {
     package mutating func restrict(to access: ClientAccess, _ form: RequestForm) -> Restriction<TxnOffsetCommitResponse> {
-        guard access.allows(.write, .transactionalId, transactionalId) else {
-            return .refused(.rejecting(topics, .transactionalIdAuthorizationFailed))
+        func refuse(_ code: ErrorCode) -> Restriction<Response> {
+            .refused(Response { $0.topics = topics.map { .init(refusing: $0, code) } })
         }
-        guard access.allows(.read, .group, groupId) else { return .refused(.rejecting(topics, .groupAuthorizationFailed)) }
+        guard access.allows(.write, .transactionalId, transactionalId) else { return refuse(.transactionalIdAuthorizationFailed) }
+        guard access.allows(.read, .group, groupId) else { return refuse(.groupAuthorizationFailed) }
         let refused = topics.removeRefused { access.allows(.read, topic: $0.name, $0.topicId) }
-        guard !refused.isEmpty else { return .none }
-        return .partly { $0.topics += TxnOffsetCommitResponse.rejecting(refused, .topicAuthorizationFailed).topics }
-    }
-}
-
-extension TxnOffsetCommitResponse {
-    fileprivate static func rejecting(
-        _ topics: [TxnOffsetCommitRequest.TxnOffsetCommitRequestTopic], _ code: ErrorCode
-    ) -> TxnOffsetCommitResponse {
-        TxnOffsetCommitResponse {
-            $0.topics = topics.map { topic in
-                TxnOffsetCommitResponseTopic {
-                    $0.name = topic.name
-                    $0.topicId = topic.topicId
-                    $0.partitions = topic.partitions.map { partition in
-                        TxnOffsetCommitResponsePartition {
-                            $0.partitionIndex = partition.partitionIndex
-                            $0.errorCode = code
-                        }
-                    }
-                }
-            }
-        }
+        return .without(refused, in: \.topics) { .init(refusing: $0, .topicAuthorizationFailed) }
     }
 }
 
@@ -93,25 +62,7 @@ extension WriteTxnMarkersRequest: GuardedRequest {
     /// Operators may end a transaction by hand.
     package mutating func restrict(to access: ClientAccess, _ form: RequestForm) -> Restriction<WriteTxnMarkersResponse> {
         guard !access.allows(.alter, .cluster, hasAlternative: true), !access.allows(.clusterAction, .cluster) else { return .none }
-        return .refused(
-            WriteTxnMarkersResponse {
-                $0.markers = markers.map { marker in
-                    WriteTxnMarkersResponse.WritableTxnMarkerResult {
-                        $0.producerId = marker.producerId
-                        $0.topics = marker.topics.map { topic in
-                            WriteTxnMarkersResponse.WritableTxnMarkerTopicResult {
-                                $0.name = topic.name
-                                $0.partitions = topic.partitionIndexes.map { index in
-                                    WriteTxnMarkersResponse.WritableTxnMarkerPartitionResult {
-                                        $0.partitionIndex = index
-                                        $0.errorCode = .clusterAuthorizationFailed
-                                    }
-                                }
-                            }
-                        }
-                    }
-                }
-            })
+        return .refused(Response { $0.markers = markers.map { .init(refusing: $0, .clusterAuthorizationFailed) } })
     }
 }
 
@@ -134,12 +85,7 @@ extension DescribeTransactionsRequest: GuardedRequest {
             for index in response.transactionStates.indices {
                 response.transactionStates[index].topics.removeAll { !access.allows(.describe, .topic, $0.topic, isListing: true) }
             }
-            response.transactionStates += refused.map { id in
-                DescribeTransactionsResponse.TransactionState {
-                    $0.transactionalId = id
-                    $0.errorCode = .transactionalIdAuthorizationFailed
-                }
-            }
+            response.transactionStates += refused.map { .init(refusing: $0, .transactionalIdAuthorizationFailed) }
         }
     }
 }

@@ -67,7 +67,7 @@ package enum TimeExpression {
         return calendar(text)
     }
 
-    private static func calendar(_ text: String) -> Timestamp? {
+    package static func calendar(_ text: String) -> Timestamp? {
         var rest = text[...]
         guard let year = number(&rest, 4), eat(&rest, "-"), let month = number(&rest, 2), eat(&rest, "-"),
             let day = number(&rest, 2), (1...12).contains(month), (1...dayCount(year, month)).contains(day)

@@ -3,6 +3,7 @@
 
 import Access
 import Administration
+import Amqp
 import Authorization
 import Basics
 import ClusterImage
@@ -80,6 +81,7 @@ extension Broker {
         let endpoints: [RegisterBrokerRecord.BrokerEndpoint]
         do {
             endpoints = try server.listen()
+            try AmqpServer.listen(node, listeners)
         } catch {
             return completion(error)
         }

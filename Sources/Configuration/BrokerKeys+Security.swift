@@ -85,6 +85,8 @@ let tuningKeys = """
     martlet.pool.threads | int | 4 | 1..64 | r | works | Threads for blocking work.
     martlet.oauthbearer.accept.unsigned | bool | false | | r | works | For tests alone: also accepts tokens without a signature, which anybody can write.
     martlet.admin.listener | string | http://127.0.0.1:9644 | | r | works | The address for metrics and health by HTTP, http://HOST:PORT; without a value there is none.
+    martlet.amqp.listeners | list | "" | | r | works | The addresses for clients of AMQP 0-9-1, AMQP://HOST:PORT; their queues are in memory.
+    martlet.amqp.queues.max.bytes | long | 0 | 0.. | r | works | The memory for messages in AMQP queues, at which publishers wait; 0 is an eighth of what the node may use.
     martlet.console | string | local | local,all,off | r | works | Where people get the console: local for an admin listener on this machine's own address alone, all for any address, off for nowhere.
     martlet.console.listener | ~string | | | r | works | The listener at which the console connects and its users log in; by default one with passwords.
     martlet.audit.log | string | "" | | r | works | The file for what clients were allowed and refused, or stderr; without a value refusals go to stderr.

@@ -2,6 +2,7 @@
 // which then log in as the same user. The metadata has everything about a token except its secret, which is computed from the
 // token's id and a key that all nodes have.
 
+import Access
 package import Basics
 package import ClusterImage
 import Configuration
@@ -97,13 +98,5 @@ extension Controller {
         image.delegationTokens.filter { $0.isExpired(at: now) }.prefix(Controller.expiredTokensMax).map { token in
             VersionedRecord(.removeDelegationToken(RemoveDelegationTokenRecord { $0.tokenId = token.tokenId }), 0)
         }
-    }
-}
-
-extension CreateDelegationTokenRequest {
-    /// Who shall own the token; nil for the client itself.
-    package var owner: Principal? {
-        guard let name = ownerPrincipalName, !name.isEmpty else { return nil }
-        return Principal(type: ownerPrincipalType ?? "", name: name)
     }
 }

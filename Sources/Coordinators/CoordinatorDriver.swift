@@ -371,7 +371,7 @@ package final class CoordinatorDriver<Core: CoordinatorCore> {
 
     /// The write of a batch has succeeded or failed.
     private func finishWrite(_ partition: Int32) {
-        let count = (unwritten[partition] ?? 1) - 1
+        guard let count = unwritten[partition].map({ $0 - 1 }) else { preconditionFailure("only a write that has begun ends") }
         unwritten[partition] = count > 0 ? count : nil
         if count <= 0, let context = contexts[partition], context.waitsForWrites { loadWhenWritten(context) }
     }

@@ -26,24 +26,8 @@ private final class MarkerResults {
 
     init(_ request: WriteTxnMarkersRequest, _ completion: @escaping (WriteTxnMarkersResponse) -> Void) {
         self.completion = completion
-        for marker in request.markers {
-            response.markers.append(
-                WriteTxnMarkersResponse.WritableTxnMarkerResult {
-                    $0.producerId = marker.producerId
-                    $0.topics = marker.topics.map { topic in
-                        WriteTxnMarkersResponse.WritableTxnMarkerTopicResult {
-                            $0.name = topic.name
-                            $0.partitions = topic.partitionIndexes.map { index in
-                                WriteTxnMarkersResponse.WritableTxnMarkerPartitionResult {
-                                    $0.partitionIndex = index
-                                    $0.errorCode = .requestTimedOut
-                                }
-                            }
-                        }
-                    }
-                })
-            remaining += marker.topics.reduce(0) { $0 + $1.partitionIndexes.count }
-        }
+        response.markers = request.markers.map { .init(refusing: $0, .requestTimedOut) }
+        remaining += request.markers.lazy.flatMap(\.topics).reduce(0) { $0 + $1.partitionIndexes.count }
     }
 
     func set(_ marker: Int, _ topic: Int, _ partition: Int, _ code: ErrorCode) {

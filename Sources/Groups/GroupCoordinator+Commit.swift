@@ -158,19 +158,6 @@ extension GroupSettings {
 extension OffsetCommitResponse {
     /// A response with the same error for every partition.
     package static func error(_ request: OffsetCommitRequest, _ code: ErrorCode) -> OffsetCommitResponse {
-        OffsetCommitResponse {
-            $0.topics = request.topics.map { topic in
-                OffsetCommitResponseTopic {
-                    $0.name = topic.name
-                    $0.topicId = topic.topicId
-                    $0.partitions = topic.partitions.map { partition in
-                        OffsetCommitResponsePartition {
-                            $0.partitionIndex = partition.partitionIndex
-                            $0.errorCode = code
-                        }
-                    }
-                }
-            }
-        }
+        OffsetCommitResponse { $0.topics = request.topics.map { .init(refusing: $0, code) } }
     }
 }

@@ -127,11 +127,12 @@ package final class LoopConnections {
         guard hasRoom else { return false }
         // A shorter one may have arrived whole, and so without this question.
         guard count > max(heldBytesMax, LoopConnections.hugeMin) else { return true }
-        hasHugeMessage = listeners.beginHugeMessage()
+        hasHugeMessage = hasHugeMessage || listeners.beginHugeMessage()
         return hasHugeMessage
     }
 
     package func release(_ count: Int) {
+        precondition(count <= heldBytes, "only bytes that were held are released")
         heldBytes -= count
         if hasHugeMessage, hasRoom {
             hasHugeMessage = false

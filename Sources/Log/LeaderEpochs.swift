@@ -22,7 +22,15 @@ package struct LeaderEpochs: Hashable, Sendable {
         }
     }
 
-    package private(set) var entries: [Entry] = []
+    /// `entries[i].epoch < entries[i + 1].epoch` and `entries[i].start <= entries[i + 1].start`.
+    package private(set) var entries: [Entry] = [] {
+        didSet {
+            guard entries.count >= 2, case let (before, last) = (entries[entries.count - 2], entries[entries.count - 1]) else {
+                return
+            }
+            precondition(before.epoch < last.epoch && before.start <= last.start, "the epochs of a log only rise")
+        }
+    }
 
     package init() {}
 

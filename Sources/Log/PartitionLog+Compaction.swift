@@ -108,7 +108,8 @@ extension PartitionLog {
         let paths = try markDeleted(old[...]) { $0 > base && $0 < end }
         try SegmentSwap.rename(base, in: directory, from: SegmentFiles.swapSuffix, to: "", fileSystem)
         let new = Segment(
-            sealedAt: size, base: base, directory: directory, fileSystem: fileSystem, isChecked: true, handles: handles)
+            sealedAt: size, base: base, in: LocalSegmentStore(directory: directory, fileSystem: fileSystem), isChecked: true,
+            handles: handles)
         // Appends add segments after the range, and removals need the maintenance lock: the range has not moved.
         readers.withLock { $0.published.segments.replaceSubrange(range, with: [new]) }
         return paths

@@ -60,7 +60,9 @@ extension PartitionLog {
 
     /// The segments and offsets that one read goes by.
     package struct Published: Sendable {
+        /// Never empty, by rising base offset. Local ones are the last.
         package var segments: [Segment]
+        /// `active.base <= end`.
         package var end: Offset
         /// Published bytes of the last segment.
         package var activeSize: Int
@@ -69,6 +71,11 @@ extension PartitionLog {
         var truncationCount = 0
 
         package var active: Segment { segments[segments.count - 1] }
+
+        /// The first offset that can be read from this machine: `startOffset <= localStartOffset`.
+        package var localStartOffset: Offset {
+            segments[0].isLocal ? startOffset : max(startOffset, segments.first(where: \.isLocal)?.base ?? end)
+        }
 
         /// Published bytes of the segment at `index`.
         package func size(of index: Int) -> Int {

@@ -192,6 +192,7 @@ package final class PartitionLog: Sendable {
 
     /// Ends a segment. If its indexes cannot be written, they stay in memory, and the next start rebuilds the files.
     private func seal(_ segment: Segment, _ tail: LogTail) {
+        precondition(segment.base == tail.segmentBase, "the segment that ends is the one that was written")
         segment.setSealedSize(tail.segmentSize)
         do {
             try segment.writeIndexes(endingWith: tail.nextTimeEntry())
@@ -206,6 +207,7 @@ package final class PartitionLog: Sendable {
         readers.withLock { readers in
             precondition(segment.base >= readers.published.end, "a segment begins at the end of the log or behind it")
             readers.learnEpochs(of: entries)
+            precondition(segment.base >= readers.published.active.base, "segments are in the order of their offsets")
             readers.published.segments.append(segment)
             readers.published.end = segment.base
             readers.published.activeSize = 0

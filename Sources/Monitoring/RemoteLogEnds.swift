@@ -21,7 +21,7 @@ enum RemoteLogEnds {
     ) {
         guard !partitions.isEmpty, let peers = replicas.peers else { return completion([:]) }
         peers.confinement.post {
-            var found: [LogEdge: [TopicPartition: FoundOffset]] = [:]
+            var found: [LogEdge: [TopicPartition: PeerOffset]] = [:]
             for edge in [LogEdge.start, .end] {
                 peers.value.find(edge, of: partitions.sorted(), timeout: timeout) { offsets in
                     found[edge] = offsets

@@ -13,7 +13,7 @@ package import Replicas
 package import Replication
 
 /// What has become of one batch.
-package enum AppendResult {
+package enum AppendOutcome {
     /// The log has the batch, perhaps from an earlier request. `time` is the time of the append if the topic stores that.
     case stored(at: Offset, time: Timestamp, logStart: Offset)
     indirect case failed(AppendFailure)
@@ -36,7 +36,7 @@ package final class AppendOperation {
         package let topic: TopicView?
         package let partition: Int32
         /// Nil until it is known.
-        package fileprivate(set) var result: AppendResult?
+        package fileprivate(set) var result: AppendOutcome?
     }
 
     /// Finds out whether a batch of a transaction may be appended, and as what. Calls the closure once, at once or later.
@@ -168,7 +168,7 @@ package final class AppendOperation {
     }
 
     /// The first result of a part counts. The last part finishes the operation.
-    private func complete(_ part: Int, _ result: AppendResult) {
+    private func complete(_ part: Int, _ result: AppendOutcome) {
         guard parts[part].result == nil else { return }
         parts[part].result = result
         remaining -= 1

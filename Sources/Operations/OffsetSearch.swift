@@ -11,6 +11,8 @@ import Replication
 package struct OffsetSearch: Sendable {
     package enum Target: Hashable, Sendable {
         case start
+        /// The first offset that lies on this machine.
+        case localStart
         /// The offset behind the last record that the client may read.
         case end
         /// The first record with this time or a later one.
@@ -37,7 +39,7 @@ package struct OffsetSearch: Sendable {
         /// one that clients have seen (KIP-207).
         var knowsHighWatermark = true
 
-        var readsRecords: Bool { target != .start && target != .end && target != .remote }
+        var readsRecords: Bool { ![.start, .localStart, .end, .remote].contains(target) }
     }
 
     /// The most searches in logs that an event loop does at once.
@@ -107,6 +109,7 @@ package struct OffsetSearch: Sendable {
         let end = limit == .logEnd ? replica.log.endOffset : limit == .lastStable ? replica.lastStableOffset : replica.highWatermark
         switch target {
         case .start: return TimestampedOffset(timestamp: .none, offset: replica.log.startOffset)
+        case .localStart: return TimestampedOffset(timestamp: .none, offset: replica.log.view.localStartOffset)
         case .end: return TimestampedOffset(timestamp: .none, offset: end)
         case .time(let time): return try replica.log.firstOffset(atOrAfter: time, limit: end, access)
         case .greatestTime: return try replica.log.maxTimestamp(limit: end, access)

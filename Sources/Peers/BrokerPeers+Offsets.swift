@@ -11,7 +11,7 @@ package enum LogEdge: Int64, Sendable {
 }
 
 /// What a broker has responded for one partition.
-package struct FoundOffset: Sendable {
+package struct PeerOffset: Sendable {
     package var code: ErrorCode
     /// Nil with an error.
     package var offset: Offset?
@@ -25,12 +25,12 @@ package struct FoundOffset: Sendable {
 extension BrokerPeers {
     /// Asks the leaders of `partitions`. Those without a leader that has responded are not in the result.
     package func find(
-        _ edge: LogEdge, of partitions: [TopicPartition], timeout: Duration, then: @escaping ([TopicPartition: FoundOffset]) -> Void
+        _ edge: LogEdge, of partitions: [TopicPartition], timeout: Duration, then: @escaping ([TopicPartition: PeerOffset]) -> Void
     ) {
         var byLeader: [NodeId: [TopicPartition]] = [:]
         for partition in partitions { if let leader = leader(of: partition) { byLeader[leader, default: []].append(partition) } }
         guard !byLeader.isEmpty else { return then([:]) }
-        var (all, remaining) = ([TopicPartition: FoundOffset](), byLeader.count)
+        var (all, remaining) = ([TopicPartition: PeerOffset](), byLeader.count)
         for (leader, asked) in byLeader.sorted(by: { $0.key < $1.key }) {
             find(edge, of: asked, at: leader, timeout: timeout) { found in
                 all.merge(found) { first, _ in first }
@@ -43,7 +43,7 @@ extension BrokerPeers {
     /// Asks one broker; the result is empty if it does not respond. With `ofAnyReplica` a follower responds, too.
     package func find(
         _ edge: LogEdge, of partitions: [TopicPartition], at broker: NodeId, ofAnyReplica: Bool = false, timeout: Duration,
-        then: @escaping ([TopicPartition: FoundOffset]) -> Void
+        then: @escaping ([TopicPartition: PeerOffset]) -> Void
     ) {
         let request = ListOffsetsRequest {
             $0.replicaId = ofAnyReplica ? -2 : -1
@@ -61,12 +61,12 @@ extension BrokerPeers {
             }
         }
         ask(broker, request, .replicas, timeout: timeout) { response in
-            var found: [TopicPartition: FoundOffset] = [:]
+            var found: [TopicPartition: PeerOffset] = [:]
             for topic in response?.topics ?? [] {
                 for result in topic.partitions {
                     let offset = result.errorCode.isError || result.offset < 0 ? nil : Offset(result.offset)
                     found[TopicPartition(topic.name, result.partitionIndex)] =
-                        FoundOffset(result.errorCode, offset, epoch: LeaderEpoch(result.leaderEpoch))
+                        PeerOffset(result.errorCode, offset, epoch: LeaderEpoch(result.leaderEpoch))
                 }
             }
             then(found)

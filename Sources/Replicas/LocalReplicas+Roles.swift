@@ -44,6 +44,7 @@ extension LocalReplicas {
     func applyRole(
         _ partition: PartitionImage, _ replica: Partition, _ configuration: TopicConfiguration
     ) {
+        precondition(partition.replicas.contains(localId), "only an assigned replica gets a role")
         replica.log.configuration = LogConfiguration(configuration, of: replica.id)
         replica.setSyncPolicy(SyncPolicy(configuration))
         guard state.withLock({ $0.isRegistered }) else { return }

@@ -30,7 +30,7 @@ package final class ReplicaService: Sendable {
         /// Each gets every view, in order.
         var viewers: [Confined<(ClusterView) -> Void>] = []
         var isApplying = false
-        /// Images that arrived while another one was applied. They are applied together.
+        /// Images that arrived while another one was applied. They are applied together. Nil unless `isApplying`.
         var pendingView: PendingView?
         /// Sends changes of in-sync sets to the controller.
         var alterPartitionSender: Confined<AlterPartitionSender>?
@@ -156,6 +156,7 @@ package final class ReplicaService: Sendable {
             let before = self.view
             let view = self.local.apply(next.image ?? before.image, touched: next.changedTopics, before: before)
             let viewers = self.state.withLock { state in
+                precondition(state.isApplying && state.view === before, "one image is applied at a time")
                 state.view = view
                 return state.viewers
             }

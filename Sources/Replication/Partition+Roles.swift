@@ -60,6 +60,8 @@ extension Partition {
         // A later change of role has completed all parked requests.
         let begins = state.withLock { state in
             guard state.roleNumber == number else { return false }
+            precondition(
+                state.isWriting && state.follower == nil, "a replica begins to lead with the lane, and not while it follows")
             state.leader = leader
             return true
         }
@@ -84,7 +86,10 @@ extension Partition {
             guard self.state.withLock({ $0.roleNumber == number }) else { return }
             self.log.forgetEmptyEpochs()
             self.state.withLock { state in
-                if state.roleNumber == number { state.follower = follower }
+                guard state.roleNumber == number else { return }
+                precondition(
+                    state.isWriting && state.leader == nil, "a replica begins to follow with the lane, and not while it leads")
+                state.follower = follower
             }
         }
     }

@@ -13,7 +13,9 @@ package struct PartitionLeader: Hashable, Sendable {
     package let epoch: LeaderEpoch
     /// The log end offset at the start of this epoch. The log of a follower below it may still diverge.
     package let epochStart: Offset
-    package internal(set) var partitionEpoch: Int32
+    package internal(set) var partitionEpoch: Int32 {
+        didSet { precondition(partitionEpoch > oldValue, "the partition epoch only rises") }
+    }
     /// The in-sync replicas in the metadata, with this node.
     package internal(set) var inSync: [NodeId]
     /// The leader was elected by an unclean election, and the controller has not recorded yet that it has recovered (KIP-704).
@@ -27,6 +29,7 @@ package struct PartitionLeader: Hashable, Sendable {
     var pending: InSyncProposal?
     /// A response was lost: the controller may have committed the proposal, even if it rejects a repetition.
     var isAmbiguous = false
+    /// `highWatermark <= max(localEnd, epochStart)`.
     package private(set) var highWatermark: Offset {
         didSet {
             precondition(highWatermark >= oldValue, "the high watermark of a leader does not fall within its epoch")

@@ -62,124 +62,12 @@ extension SharePartitionLeader {
             case .success(let found): window.add(found.records, through: found.last)
             case .failure(let error):
                 // Members may still acknowledge the records that they have.
-                traitsError = error.code
+                traitsError = if case .log(let error) = error { PartitionError(error).code } else { .corruptMessage }
                 context.logger.warning(
                     "share", "cannot read the keys and priorities of records; the next fetch tries again",
                     [("partition", "\(replica.id)"), ("reason", "\(error)")], atMostEvery: .seconds(10))
             }
             group.serveParked()
         }
-    }
-}
-
-/// Reads what decides on the delivery of records. Any thread may call.
-struct TraitReader: Sendable {
-    static let countMax = 2000
-    private static let bytesMax = 4 << 20
-    /// The header of a record with its priority: a number as text, 0 to 31.
-    static let priorityHeader = "priority"
-
-    enum Failure: Error {
-        case log(LogReadError)
-        case record(RecordError)
-
-        var code: ErrorCode {
-            switch self {
-            case .log(let error): PartitionError(error).code
-            case .record: .corruptMessage
-            }
-        }
-    }
-
-    let log: PartitionLog
-    let range: Range<Offset>
-    let countMax: Int
-    let isCommittedOnly: Bool
-
-    struct Found: Sendable {
-        var records: [ShareRecordTraits]
-        /// The last offset that was read.
-        var last: Int64
-    }
-
-    @Sendable
-    func read() -> Result<Found, Failure> {
-        do throws(Failure) {
-            return .success(try find())
-        } catch {
-            return .failure(error)
-        }
-    }
-
-    private func find() throws(Failure) -> Found {
-        let batches: [LoggedBatch]
-        var aborted: [AbortedTransaction] = []
-        do throws(LogReadError) {
-            batches = try log.batches(
-                from: range.lowerBound, limit: range.upperBound, recordsMax: countMax, bytesMax: TraitReader.bytesMax, .mayBlock)
-            if isCommittedOnly, let last = batches.last {
-                do throws(StorageError) {
-                    aborted = try log.abortedTransactions(in: range.lowerBound..<last.header.nextOffset)
-                } catch {
-                    throw .storage(error)
-                }
-            }
-        } catch {
-            throw .log(error)
-        }
-        var found = Found(records: [], last: range.lowerBound.rawValue - 1)
-        for batch in batches {
-            do throws(Failure) {
-                if !batch.isVoid(by: aborted) { found.records += try traits(of: batch) }
-            } catch {
-                // The records before the batch can be delivered. The next read begins with the batch, and fails.
-                if batch.region.position == batches[0].region.position { throw error }
-                break
-            }
-            found.last = batch.header.lastOffset.rawValue
-        }
-        return found
-    }
-
-    private func traits(of batch: LoggedBatch) throws(Failure) -> [ShareRecordTraits] {
-        let content: RecordBatch
-        do throws(StorageError) {
-            content = try batch.read()
-        } catch {
-            throw .log(.storage(error))
-        }
-        var traits: [ShareRecordTraits] = []
-        do throws(RecordError) {
-            var reader = try RecordReader(content, expansionLimit: .max)
-            while let record = try reader.next() { traits.append(ShareRecordTraits(record)) }
-        } catch {
-            throw .record(error)
-        }
-        return traits
-    }
-}
-
-extension ShareRecordTraits {
-    fileprivate init(_ record: Record) {
-        var priority = ShareRecordTraits.defaultPriority
-        if record.headerCount > 0, let header = record.headers.last(where: { $0.key == TraitReader.priorityHeader }),
-            let value = header.value.flatMap({ UInt8($0.string) })
-        {
-            priority = value
-        }
-        // Two keys with the same digest only wait for each other.
-        let digest = record.key.map { UInt64($0.crc32c()) << 32 | UInt64(UInt32(truncatingIfNeeded: $0.count)) | 1 << 31 }
-        self.init(offset: record.offset.rawValue, key: digest ?? 0, priority: priority)
-    }
-}
-
-extension LoggedBatch {
-    /// Whether members get nothing of the batch: it is a marker, was emptied by compaction, or belongs to an aborted transaction.
-    func isVoid(by aborted: [AbortedTransaction]) -> Bool {
-        if header.isControl || header.recordCount == 0 { return true }
-        return header.isTransactional
-            && aborted.contains {
-                $0.producerId == header.producerId && $0.firstOffset <= header.baseOffset && header.baseOffset <= $0.lastOffset
-            }
     }
 }

@@ -39,7 +39,7 @@ final class SharePartitionLeader {
     var window: SharePartition
     /// Completions of the acknowledgements that the next write stores.
     private var waiting: [(ShareResult) -> Void] = []
-    /// Completions of the acknowledgements in the write in flight.
+    /// Completions of the acknowledgements in the write in flight; empty unless `window.isWriting`.
     private var inFlight: [(ShareResult) -> Void] = []
     private var timer: (token: TimerToken, deadline: Instant)?
     private var writeRetry: Duration = SharePartitionLeader.retryDelayMin
@@ -209,6 +209,7 @@ final class SharePartitionLeader {
 
     private func write() {
         guard !isWaitingToRetry, let write = window.beginWrite(moment) else { return }
+        precondition(inFlight.isEmpty, "one write of a window is in flight at a time")
         (inFlight, waiting) = (waiting, [])
         lastWrite = loop.now
         states.write(stateKey, write, stateEpoch: window.stateEpoch, leaderEpoch: leaderEpoch.rawValue) { [self] code in
@@ -218,6 +219,7 @@ final class SharePartitionLeader {
 
     private func finishWrite(_ code: ErrorCode) {
         guard !isClosed else { return }
+        precondition(window.isWriting, "a write ends once")
         let finished = inFlight
         inFlight = []
         let result = ShareResult(code.forMembers)

@@ -86,6 +86,16 @@ package struct Transaction: Hashable, Sendable {
 
     // MARK: Changes
 
+    /// Checks a change that this coordinator has decided. What it reads from its log may come from any program.
+    func assertFollows(_ former: Transaction) {
+        precondition(former.state != .prepareCommit || state == .completeCommit, "a decision to commit is never changed")
+        precondition(former.state != .prepareAbort || state == .completeAbort, "a decision to abort is never changed")
+        precondition(producerId != former.producerId || epoch >= former.epoch, "the epoch of a producer only rises")
+        precondition(
+            former.state != .ongoing || (!state.hasNoTransaction && partitions.count >= former.partitions.count),
+            "an open transaction keeps its partitions until they have their markers")
+    }
+
     /// Returns the state after InitProducerId: the producer has the next epoch or, after the last one, the new id `freshId`.
     /// `expected` is the epoch in the request; nil for a new process, after which no older process can repeat its request.
     func initialized(timeoutMs: Int32, expected: Int16?, freshId: Int64?, _ time: Timestamp) -> Transaction {

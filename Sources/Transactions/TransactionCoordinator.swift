@@ -63,7 +63,7 @@ package struct TransactionCoordinator: CoordinatorCore {
     static let abortInterval: Duration = .seconds(1)
 
     package private(set) var transactions: [String: Transaction] = [:]
-    /// The number of transactional ids in each state.
+    /// The number of transactional ids in each state. Their sum is `transactions.count`.
     private(set) var counts: [TransactionState: Int] = [:]
     package var settings: TransactionSettings
     private var deadlines = DeadlineQueue<String>()
@@ -71,7 +71,7 @@ package struct TransactionCoordinator: CoordinatorCore {
     private var waiting: [WaitingRequest] = []
     /// Transactional ids whose transaction was committed or aborted in the present step.
     private var decided: [String] = []
-    /// Transactional ids whose decision is not committed in the log, with the batch of its record.
+    /// Transactional ids whose decision is not committed in the log, with the batch of its record; the oldest is first.
     private var uncommitted: [(batch: UInt64, transactionalId: String)] = []
     private var effects: [TransactionEffect] = []
     private var nextExpiryCheck: Instant?
@@ -92,6 +92,7 @@ package struct TransactionCoordinator: CoordinatorCore {
 
     /// Changes a transactional id, and adds the record of that.
     mutating func emit(_ id: String, _ transaction: Transaction, _ result: inout TransactionResult, _ moment: Moment) {
+        if let former = transactions[id] { transaction.assertFollows(former) }
         replace(id, with: transaction)
         let version = settings.logVersion
         result.records.append(TransactionRecord(id, transaction.recordValue(version: version), version: version))
@@ -111,6 +112,7 @@ package struct TransactionCoordinator: CoordinatorCore {
     }
 
     package mutating func recorded(in number: UInt64) {
+        precondition(uncommitted.last?.batch ?? 0 <= number, "decisions are written in their order")
         for id in decided { uncommitted.append((number, id)) }
         decided = []
     }

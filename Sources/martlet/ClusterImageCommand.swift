@@ -28,11 +28,11 @@ enum ClusterImageCommand {
         try arguments.requireAtMost(1)
         let found = try MetadataInspection(folder, RealFileSystem())
         if try arguments.wantsJson() {
-            try TextTable.printText(found.json.text + "\n")
+            try found.json.print()
         } else {
             var table = TextTable("WHAT", "COUNT")
             table.rows = found.counts.map { [$0.what, "\($0.count)"] }
-            try TextTable.printText(table.text(withHeadings: !arguments.has("--no-headers")))
+            try table.print(arguments)
         }
         if let fault = found.fault { Diagnostics.print("martlet: the metadata log could not be read to its end: \(fault)") }
         return found.fault == nil ? 0 : 1

@@ -99,7 +99,7 @@ enum StorageCommand {
             guard let identity = folder.identity else { return [folder.path, folder.problem ?? "not formatted", "-", "-"] }
             return [folder.path, identity.clusterId, "\(identity.nodeId)", "\(identity.directoryId)"]
         }
-        try TextTable.printText(table.text(withHeadings: !arguments.has("--no-headers")))
+        try table.print(arguments)
         let known = folders.compactMap(\.identity)
         let isWhole =
             known.count == folders.count && Set(known.map(\.clusterId)).count == 1

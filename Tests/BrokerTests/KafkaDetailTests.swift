@@ -1,5 +1,6 @@
 // Details of responses that clients rely on, as Kafka has them.
 
+import Authorization
 import Basics
 import Broker
 import Bytes

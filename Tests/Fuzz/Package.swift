@@ -35,6 +35,7 @@ let package = Package(
         room("Bytes", ["Basics", "CLinux"]),
         room("Environment", ["Bytes", "Basics"]),
         room("Configuration", ["Basics"]),
+        .systemLibrary(name: "CXxHash"),
         .systemLibrary(name: "CZlib"),
         .systemLibrary(name: "CLZ4"),
         .systemLibrary(name: "CZstd"),
@@ -48,7 +49,8 @@ let package = Package(
             plugins: ["GenerateProtocol"]),
         .target(name: "COpenSsl", linkerSettings: [.linkedLibrary("dl")]),
         .target(name: "CCurl", linkerSettings: [.linkedLibrary("dl")]),
-        room("Security", ["WireProtocol", "Environment", "Bytes", "Basics", "COpenSsl", "CCurl"]),
+        room("Web", ["Bytes", "Basics", "CCurl"]),
+        room("Security", ["WireProtocol", "Environment", "Bytes", "Basics", "COpenSsl", "Web"]),
         room("Channel", ["WireProtocol", "Environment", "Bytes", "Basics"]),
         room("Access", ["WireProtocol", "Basics"]),
         room("Client", ["Access", "Channel", "Records", "WireProtocol", "Environment", "Bytes", "Basics"]),
@@ -60,7 +62,11 @@ let package = Package(
         room("Patterns", ["CRe2"], linking: [":libre2.a", "stdc++"]),
         room(
             "Groups",
-            ["Patterns", "Access", "Coordination", "ClusterImage", "Records", "WireProtocol", "Configuration", "Bytes", "Basics"]),
+            [
+                "Patterns", "Access", "Coordination", "ClusterImage", "Records", "WireProtocol", "Configuration", "Bytes", "Basics",
+                "CXxHash",
+            ],
+            linking: [":libxxhash.a"]),
         room(
             "Telemetry", ["Patterns", "ClusterImage", "Records", "WireProtocol", "Configuration", "Environment", "Bytes", "Basics"]),
         .target(name: "ProtocolSchema", path: "Tools/ProtocolSchema", swiftSettings: settings),

@@ -39,9 +39,9 @@ import WireProtocol
         return ByteSlice([0, 3] + data.encoded(version: 3).array)
     }
 
-    private func classicGroup(_ members: [(String, [Int32])], userData: [UInt8]? = nil) -> ClassicMembers {
+    private func classicGroup(_ members: [(String, [Int32])], userData: [UInt8]? = nil, generation: Int32 = 5) -> ClassicMembers {
         ClassicMembers(
-            generation: 5, protocolType: "consumer", protocolName: "range",
+            generation: generation, protocolType: "consumer", protocolName: "range",
             members: members.map { entry in
                 ClassicMembers.Member(
                     id: entry.0, instanceId: nil, clientId: "old", clientHost: "/10.0.0.1", rebalanceTimeoutMs: 20_000,
@@ -145,6 +145,12 @@ import WireProtocol
         #expect(harness.group.members["c1"]?.assigned == [a: [0: 5, 1: 5]])
         #expect(harness.group.members["c1"]?.rackId == "r")
         #expect(harness.group.described(harness.context).members.map(\.memberType) == [0, 0, 1])
+    }
+
+    @Test(arguments: [0, 1, 2] as [Int32]) func `a classic group of any generation becomes a consumer group`(generation: Int32) {
+        let harness = ConsumerHarness(topics: [("a", 3)])
+        let (_, answer) = upgraded(harness, classicGroup([("c1", [0, 1, 2])], generation: generation))
+        #expect(answer.errorCode == .none && answer.memberEpoch > generation)
     }
 
     @Test func `what nobody has at a conversion waits until all classic members were heard of`() throws {

@@ -1,5 +1,6 @@
 import Basics
 import Coordination
+import Records
 import Shares
 import Testing
 
@@ -348,7 +349,7 @@ final class WindowHarness {
     @Test(arguments: [false, true]) func `a record that ends every process costs no other one`(hasPriorities: Bool) throws {
         let harness = WindowHarness { $0.hasPriorities = hasPriorities }
         if hasPriorities {
-            harness.window.add((0..<500).map { ShareRecordTraits(offset: $0, priority: UInt8($0 % 7)) }, through: 499)
+            harness.window.add((0..<500).map { RecordTraits(offset: $0, priority: UInt8($0 % 7)) }, through: 499)
         }
         harness.batches.removeSubrange(50...)
         var done: Set<Int64> = []

@@ -1,5 +1,6 @@
 import Basics
 import Coordination
+import Records
 import Shares
 import Testing
 
@@ -58,7 +59,7 @@ import Testing
     @Test func `records with one key are delivered one after the other`() throws {
         let harness = ordered { $0.isOrderedByKey = true }
         #expect(harness.window.nextTraits(at: harness.now) == 0)
-        harness.window.add((0..<6).map { ShareRecordTraits(offset: $0, key: [1, 1, 2, 0, 0, 1][Int($0)]) }, through: 5)
+        harness.window.add((0..<6).map { RecordTraits(offset: $0, key: [1, 1, 2, 0, 0, 1][Int($0)]) }, through: 5)
         #expect(take(harness, 1) == [0, 2, 3, 4])
         #expect(take(harness, 2) == [])
         try harness.say(.release, 0...0, 1)
@@ -72,7 +73,7 @@ import Testing
 
     @Test func `higher priorities come first, and the oldest record now and then`() {
         let harness = ordered { $0.hasPriorities = true }
-        harness.window.add((0..<20).map { ShareRecordTraits(offset: $0, priority: $0 < 2 ? 1 : 9) }, through: 19)
+        harness.window.add((0..<20).map { RecordTraits(offset: $0, priority: $0 < 2 ? 1 : 9) }, through: 19)
         #expect(take(harness, 1, max: 7) == [2, 3, 4, 5, 6, 7, 8])
         #expect(take(harness, 2, max: 1) == [0])
     }

@@ -19,7 +19,7 @@ import Testing
             "Metadata", "Replicas",
             "Serving", "Administration",
             "Broker", "Monitoring", "Http", "Console", "Admin",
-            "Client", "Records", "Channel", "Commands", "martlet", "MartletClient", "Shares", "Listeners",
+            "Client", "Records", "Channel", "Commands", "martlet", "MartletClient", "Shares", "Listeners", "Amqp",
         ],
         "Glibc": ["Reactor", "Http"],
     ]
@@ -140,9 +140,10 @@ import Testing
     }
 
     @Test func `unsafe code stays in the rooms that are for it`() {
-        for file in Tree.swift("Sources") where !["Bytes", "Reactor", "Security", "Http"].contains(file.room) {
+        for file in Tree.swift("Sources") where !["Bytes", "Reactor", "Security", "Web", "Http"].contains(file.room) {
             if file.room == "Records", file.path.contains("/Compression/") { continue }
-            // Each wraps a library for regular expressions.
+            // Each wraps a library.
+            if file.path == "Sources/Groups/Consumer/Xxh3.swift" { continue }
             if file.path == "Sources/Patterns/NamePattern.swift" { continue }
             if file.path == "Sources/Broker/Listeners/JavaPattern.swift" { continue }
             for (index, line) in file.lines.enumerated() {

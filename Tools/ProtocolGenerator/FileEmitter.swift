@@ -7,6 +7,11 @@ enum FileEmitter {
     static func emit(_ messages: [Message], source: String) -> String {
         var text = SwiftText()
         for message in messages { emit(message, &text) }
+        if let request = messages.first(where: { $0.kind == .request }),
+            let response = messages.first(where: { $0.kind == .response })
+        {
+            RefusalEmitter(request: request, response: response).emit(&text)
+        }
         var head = SwiftText()
         head.line("// Generated from \(source) by ProtocolGenerator. Do not edit.")
         head.line("")

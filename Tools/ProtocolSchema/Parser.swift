@@ -123,10 +123,12 @@ public struct Parser {
         var words = words
         while let word = words.popFirst() {
             switch word {
-            case "=", "tag", "is":
+            case "=", "tag", "is", "answers", "refused":
                 guard let value = words.popFirst() else { throw SchemaError(file, field.line, "'\(word)' wants a value") }
                 if word == "=" { field.defaultValue = value }
                 if word == "is" { field.entity = value }
+                if word == "answers" { field.answers = try fieldType(value, field.line).0 }
+                if word == "refused" { field.refusedValue = value }
                 if word == "tag" { field.tag = try number(value, field.line) }
             case "ignorable": field.ignorable = true
             case "mapKey": field.mapKey = true

@@ -100,6 +100,10 @@ public struct Field: Sendable {
     /// The string keeps its two-byte length in flexible versions (only the client id of the request header).
     public var inflexible = false
     public var entity: String?
+    /// Of a list in a response: each element is the result for one of this type in the request.
+    public var answers: FieldType?
+    /// The value in a result that has an error, as written; nil for the default.
+    public var refusedValue: String?
     public var text: String
     public var line: Int
 

@@ -8,6 +8,7 @@ import Environment
 import Metadata
 import Replicas
 import Security
+import Web
 import WireProtocol
 
 extension SaslAccount {

@@ -24,7 +24,7 @@ final class ProduceBench {
         private let count: Int
         private let size: Int
         private let throughput: Int?
-        private let reports: Inbox<Progress>
+        private let reports: WaitingQueue<Progress>
         private let clock = SystemClock()
         private let start: Instant
         private let letters: ByteSlice
@@ -33,7 +33,7 @@ final class ProduceBench {
         private var times = LatencyCounts()
         private var error: ClientError?
 
-        init(_ producer: Producer, _ topic: String, count: Int, size: Int, throughput: Int?, _ reports: Inbox<Progress>) {
+        init(_ producer: Producer, _ topic: String, count: Int, size: Int, throughput: Int?, _ reports: WaitingQueue<Progress>) {
             (self.producer, self.topic, self.count, self.size, self.throughput) = (producer, topic, count, size, throughput)
             self.reports = reports
             start = clock.now
@@ -100,7 +100,7 @@ final class ProduceBench {
     func run() throws -> Int32 {
         let (name, settings, count, size, throughput) = (topic, settings, count, size, throughput)
         let _: TopicInfo = try session.admin { admin, done in admin.client.topic(name, deadline: admin.deadline, completion: done) }
-        let reports = Inbox<Progress>()
+        let reports = WaitingQueue<Progress>()
         let clock = SystemClock()
         let start = clock.now
         session.post { client in

@@ -58,7 +58,7 @@ extension AccessCommand {
         if isJson {
             let rule = verdict.rule.map(json) ?? .null
             let fields = [("allowed", Json.bool(verdict.isAllowed)), ("reason", .string(verdict.reason)), ("rule", rule)]
-            try TextTable.printText(Json.object(fields).text + "\n")
+            try Json.object(fields).print()
         } else {
             try TextTable.printText("\(verdict.isAllowed ? "allowed" : "not allowed"): \(verdict.reason)\n")
         }

@@ -26,7 +26,7 @@ package enum ClusterCommand {
         run: runMetrics)
 
     @Sendable private static func runMetrics(_ arguments: Arguments) throws -> Int32 {
-        let json = try arguments.wantsJson()
+        _ = try arguments.wantsJson()
         let wanted = try arguments.int("--node", in: 0...Int(Int32.max)).map { NodeId(Int32(clamping: $0)) }
         let session = try Session(arguments)
         let cluster: ClusterDescription = try session.admin { $0.describeCluster(completion: $1) }
@@ -41,19 +41,11 @@ package enum ClusterCommand {
                 metrics.append((node, entry.name, entry.value ?? "0"))
             }
         }
-        if json {
-            let rows = metrics.map { metric in
-                Json.object([
-                    ("node", .int(metric.node.rawValue)), ("name", .string(metric.name)),
-                    ("value", .number(metric.value)),
-                ])
-            }
-            try TextTable.printText(Json.array(rows).text + "\n")
-            return 0
-        }
-        var table = TextTable("NODE", "METRIC", "VALUE")
-        table.rows = metrics.map { ["\($0.node)", $0.name, $0.value] }
-        try TextTable.printText(table.text(withHeadings: !arguments.has("--no-headers")))
+        try Listing(
+            metrics,
+            .both("NODE", "node") { .int($0.node.rawValue) }, .both("METRIC", "name") { .string($0.name) },
+            .both("VALUE", "value") { .number($0.value) }
+        ).print(arguments)
         return 0
     }
 
@@ -64,32 +56,21 @@ package enum ClusterCommand {
 
     @Sendable private static func runQuorum(_ arguments: Arguments) throws -> Int32 {
         try arguments.requireAtMost(0)
-        let json = try arguments.wantsJson()
+        _ = try arguments.wantsJson()
         let session = try Session(arguments)
         let quorum: QuorumDescription = try session.admin { $0.describeQuorum(completion: $1) }
-        if json {
-            let rows = quorum.replicas.map { replica in
-                Json.object([
-                    ("node", .int(replica.node.rawValue)), ("directory", .string(replica.directory.description)),
-                    ("role", .string(role(replica, quorum))), ("end", .number("\(replica.end)")),
-                    ("lag", .number("\(quorum.lag(replica))")),
-                ])
-            }
-            let whole = Json.object([
+        try Listing(
+            quorum.replicas,
+            .both("NODE", "node") { .int($0.node.rawValue) }, .json("directory") { .string($0.directory.description) },
+            .both("ROLE", "role") { .string(role($0, quorum)) }, .table("EPOCH") { _ in "\(quorum.epoch)" },
+            .both("END", "end") { .number("\($0.end)") },
+            .both("LAG", "lag") { .number("\(quorum.lag($0))") }, .table("DIRECTORY", \.directory.description)
+        ).print(arguments) {
+            .object([
                 ("leader", .int(quorum.leader.rawValue)), ("epoch", .int(quorum.epoch.rawValue)),
-                ("highWatermark", .number("\(quorum.highWatermark)")), ("replicas", .array(rows)),
+                ("highWatermark", .number("\(quorum.highWatermark)")), ("replicas", $0),
             ])
-            try TextTable.printText(whole.text + "\n")
-            return 0
         }
-        var table = TextTable("NODE", "ROLE", "EPOCH", "END", "LAG", "DIRECTORY")
-        table.rows = quorum.replicas.map { replica in
-            [
-                "\(replica.node)", role(replica, quorum), "\(quorum.epoch)", "\(replica.end)", "\(quorum.lag(replica))",
-                "\(replica.directory)",
-            ]
-        }
-        try TextTable.printText(table.text(withHeadings: !arguments.has("--no-headers")))
         return 0
     }
 

@@ -29,27 +29,18 @@ enum ClusterElect {
         case "unclean": kind = .unclean
         case let other: throw UsageError(description: "'\(other)': expected preferred or unclean")
         }
-        let json = try arguments.wantsJson()
+        _ = try arguments.wantsJson()
         let scope = Array(arguments.positional.dropFirst())
         let session = try Session(arguments)
         let partitions = scope.isEmpty ? nil : try partitions(scope, session)
         if kind == .unclean { try arguments.confirm("Elect replicas that may lack acknowledged records?") }
         let outcomes: [PartitionOutcome] = try session.admin { $0.electLeaders(kind, partitions, completion: $1) }
-        if json {
-            let rows = outcomes.map { outcome in
-                Json.object([
-                    ("topic", .string(outcome.partition.topic)), ("partition", .int(outcome.partition.partition)),
-                    ("error", .optional(outcome.error.map { "\($0)" })),
-                ])
-            }
-            try TextTable.printText(Json.array(rows).text + "\n")
-        } else {
-            var table = TextTable("TOPIC", "PARTITION", "RESULT")
-            table.rows = outcomes.map {
-                [$0.partition.topic, "\($0.partition.partition)", $0.error.map { "\($0)" } ?? "ok"]
-            }
-            try TextTable.printText(table.text(withHeadings: !arguments.has("--no-headers")))
-        }
+        try Listing(
+            outcomes,
+            .both("TOPIC", "topic") { .string($0.partition.topic) },
+            .both("PARTITION", "partition") { .int($0.partition.partition) },
+            .json("error") { .optional($0.error.map { "\($0)" }) }, .table("RESULT") { $0.error.map { "\($0)" } ?? "ok" }
+        ).print(arguments)
         return outcomes.contains { $0.error != nil } ? Failure.Code.failure.rawValue : 0
     }
 

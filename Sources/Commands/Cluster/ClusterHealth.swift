@@ -70,7 +70,7 @@ enum ClusterHealth {
                 ("healthy", .bool(code == 0)), ("code", .int(code)), ("problems", list(areWarnings: false)),
                 ("warnings", list(areWarnings: true)),
             ])
-            try TextTable.printText(whole.text + "\n")
+            try whole.print()
             return code
         }
         // All of them are warnings then.
@@ -78,7 +78,7 @@ enum ClusterHealth {
         if !rows.isEmpty {
             var table = TextTable("PROBLEM", "WHAT")
             table.rows = rows.map { [$0.kind, $0.line] }
-            try TextTable.printText(table.text(withHeadings: !arguments.has("--no-headers")))
+            try table.print(arguments)
         }
         if rows.count == problems.count, problems.contains(where: { $0.partitions.count > 1 }) {
             session.printDiagnostic("--all names the partitions")
@@ -109,12 +109,12 @@ enum ClusterHealth {
             ("moves", state.reassignments.map { .int($0.count) } ?? .null, state.reassignments.map { "\($0.count)" } ?? "unknown"),
         ]
         if json {
-            try TextTable.printText(Json.object(figures.map { ($0.name, $0.value) }).text + "\n")
+            try Json.object(figures.map { ($0.name, $0.value) }).print()
             return 0
         }
         var table = TextTable("FIGURE", "VALUE")
         table.rows = figures.map { [$0.name, $0.text] }
-        try TextTable.printText(table.text(withHeadings: !arguments.has("--no-headers")))
+        try table.print(arguments)
         return 0
     }
 

@@ -37,31 +37,22 @@ enum ClusterNodes {
 
     @Sendable private static func run(_ arguments: Arguments) throws -> Int32 {
         try arguments.requireAtMost(0)
-        let json = try arguments.wantsJson()
+        _ = try arguments.wantsJson()
         let session = try Session(arguments)
         let state = try ClusterState(session)
         let cordoned = try state.cordoned(session)
         let rows = state.nodes.map { Row($0, state, cordoned) }
-        if json {
-            let list = rows.map { row in
-                Json.object([
-                    ("node", .int(row.node.broker.id.rawValue)), ("host", .string(row.node.broker.address.host)),
-                    ("port", .int(row.node.broker.address.port)), ("rack", .optional(row.node.broker.rack)),
-                    ("fenced", .bool(row.node.isFenced)), ("cordoned", .bool(row.isCordoned)), ("role", .string(row.role)),
-                    ("leaders", .int(row.leaders)), ("replicas", .int(row.replicas)), ("inSync", .int(row.inSync)),
-                ])
-            }
-            try TextTable.printText(Json.array(list).text + "\n")
-            return 0
-        }
-        var table = TextTable("NODE", "ADDRESS", "RACK", "STATE", "LEADERS", "REPLICAS", "IN-SYNC", "ROLE")
-        table.rows = rows.map { row in
-            [
-                "\(row.node.broker.id)", "\(row.node.broker.address)", row.node.broker.rack ?? "-",
-                row.state, "\(row.leaders)", "\(row.replicas)", "\(row.inSync)", row.role,
-            ]
-        }
-        try TextTable.printText(table.text(withHeadings: !arguments.has("--no-headers")))
+        try Listing(
+            rows,
+            .both("NODE", "node") { .int($0.node.broker.id.rawValue) }, .table("ADDRESS") { "\($0.node.broker.address)" },
+            .json("host") { .string($0.node.broker.address.host) }, .json("port") { .int($0.node.broker.address.port) },
+            .both("RACK", "rack") { .optional($0.node.broker.rack) }, .table("STATE", \.state),
+            .json("fenced") { .bool($0.node.isFenced) },
+            .json("cordoned") { .bool($0.isCordoned) }, .json("role") { .string($0.role) },
+            .both("LEADERS", "leaders") { .int($0.leaders) },
+            .both("REPLICAS", "replicas") { .int($0.replicas) }, .both("IN-SYNC", "inSync") { .int($0.inSync) },
+            .table("ROLE", \.role)
+        ).print(arguments)
         return 0
     }
 }

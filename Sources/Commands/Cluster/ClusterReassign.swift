@@ -101,22 +101,14 @@ enum ClusterReassign {
     }
 
     private static func show(_ moves: [OngoingReassignment], _ arguments: Arguments) throws {
-        func text(_ nodes: [NodeId]) -> String { nodes.isEmpty ? "-" : nodes.map { "\($0)" }.joined(separator: ",") }
         func json(_ nodes: [NodeId]) -> Json { .array(nodes.map { .int($0.rawValue) }) }
-        if try arguments.wantsJson() {
-            let rows = moves.map { move in
-                Json.object([
-                    ("topic", .string(move.partition.topic)), ("partition", .int(move.partition.partition)),
-                    ("replicas", json(move.replicas)), ("adding", json(move.adding)), ("removing", json(move.removing)),
-                ])
-            }
-            return try TextTable.printText(Json.array(rows).text + "\n")
-        }
-        var table = TextTable("TOPIC", "PARTITION", "REPLICAS", "ADDING", "REMOVING")
-        table.rows = moves.map {
-            [$0.partition.topic, "\($0.partition.partition)", text($0.replicas), text($0.adding), text($0.removing)]
-        }
-        try TextTable.printText(table.text(withHeadings: !arguments.has("--no-headers")))
+        try Listing(
+            moves,
+            .both("TOPIC", "topic") { .string($0.partition.topic) },
+            .both("PARTITION", "partition") { .int($0.partition.partition) },
+            .both("REPLICAS", "replicas") { json($0.replicas) }, .both("ADDING", "adding") { json($0.adding) },
+            .both("REMOVING", "removing") { json($0.removing) }
+        ).print(arguments)
     }
 
     private static func cancel(_ session: Session, _ arguments: Arguments) throws -> Int32 {

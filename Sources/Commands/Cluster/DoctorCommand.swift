@@ -39,7 +39,7 @@ package enum DoctorCommand {
                     ("remedy", .string(finding.remedy)),
                 ])
             }
-            try TextTable.printText(Json.array(rows).text + "\n")
+            try Json.array(rows).print()
             return code
         }
         if findings.isEmpty { session.printDiagnostic("no unsafe settings were found") }

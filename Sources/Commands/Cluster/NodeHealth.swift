@@ -31,7 +31,7 @@ enum NodeHealth {
         let text = lines.first ?? "no response from http://\(address)"
         let isHealthy = response?.status == 200
         if json {
-            try TextTable.printText(Json.object([("healthy", .bool(isHealthy)), ("text", .string(text))]).text + "\n")
+            try Json.object([("healthy", .bool(isHealthy)), ("text", .string(text))]).print()
         } else if !arguments.has("-q") {
             try TextTable.printText(text.printable + "\n")
             for warning in lines.dropFirst() { Diagnostics.print(warning) }

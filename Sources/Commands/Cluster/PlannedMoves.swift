@@ -54,7 +54,7 @@ struct PlannedMoves: Sendable {
             let whole = Json.object([
                 ("executed", .bool(isExecuted)), ("moves", .array(moves)), ("folders", .array(folders)), ("stuck", .array(stuck)),
             ])
-            try TextTable.printText(whole.text + "\n")
+            try whole.print()
         } else {
             var table = TextTable("TOPIC", "PARTITION", "FROM", "TO", "WHAT")
             table.rows = steps.map { move, kind in
@@ -63,7 +63,7 @@ struct PlannedMoves: Sendable {
             table.rows += folders.map {
                 [$0.partition.topic, "\($0.partition.partition)", "\($0.broker)", "\($0.broker):\($0.folder)", "folder"]
             }
-            try TextTable.printText(table.text(withHeadings: !arguments.has("--no-headers")))
+            try table.print(arguments)
         }
         for (reason, partitions) in stuckByReason {
             Diagnostics.print("these partitions cannot be moved, since \(reason): \(GroupListing.text(partitions))")

@@ -130,7 +130,7 @@ package enum ProfileCommand {
                     ),
                 ])
             }
-            try TextTable.printText(Json.array(values).text + "\n")
+            try Json.array(values).print()
             return 0
         }
         var table = TextTable("PROFILE", "USED", "BROKERS", "PROTOCOL", "USER")
@@ -140,7 +140,7 @@ package enum ProfileCommand {
                 properties["security.protocol"] ?? "PLAINTEXT", properties["sasl.username"] ?? "-",
             ]
         }
-        try TextTable.printText(table.text(withHeadings: !arguments.has("--no-headers")))
+        try table.print(arguments)
         return 0
     }
 

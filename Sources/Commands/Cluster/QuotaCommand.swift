@@ -178,7 +178,7 @@ package enum QuotaCommand {
                 let entity = row.names.sorted { $0.key > $1.key }.map { type, name in (type, Json.optional(name)) }
                 return Json.object([("entity", .object(entity)), ("quota", .string(row.key)), ("limit", .number(text(row.value)))])
             }
-            try TextTable.printText(Json.array(objects).text + "\n")
+            try Json.array(objects).print()
             return 0
         }
         var table = TextTable("USER", "CLIENT-ID", "IP", "QUOTA", "LIMIT")
@@ -187,7 +187,7 @@ package enum QuotaCommand {
             let quota = quotas.first { $0.key == row.key }
             return entity + [quota?.name ?? row.key, quota?.text(row.value) ?? text(row.value)]
         }
-        try TextTable.printText(table.text(withHeadings: !arguments.has("--no-headers")))
+        try table.print(arguments)
         return 0
     }
 

@@ -42,7 +42,7 @@ package enum TokenCommand {
         if isJson {
             var fields = fields(of: token)
             fields.append(("secret", .string(secret)))
-            try TextTable.printText(Json.object(fields).text + "\n")
+            try Json.object(fields).print()
         } else {
             try TextTable.printText(
                 "sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username=\"\(token.id)\""
@@ -108,7 +108,7 @@ package enum TokenCommand {
         try arguments.requireAtMost(0)
         let tokens = try tokens(try Session(arguments))
         if try arguments.wantsJson() {
-            try TextTable.printText(Json.array(tokens.map { .object(fields(of: $0)) }).text + "\n")
+            try Json.array(tokens.map { .object(fields(of: $0)) }).print()
         } else {
             var table = TextTable("ID", "OWNER", "RENEWERS", "EXPIRES", "ENDS")
             table.rows = tokens.map { token in
@@ -117,7 +117,7 @@ package enum TokenCommand {
                     TimeExpression.text(token.expiresAt), TimeExpression.text(token.endsAt),
                 ]
             }
-            try TextTable.printText(table.text(withHeadings: !arguments.has("--no-headers")))
+            try table.print(arguments)
         }
         return 0
     }

@@ -38,19 +38,11 @@ package enum TransactionCommand {
         let found: [ListedTransactionalId] = try Session(arguments).admin {
             $0.listTransactions(states: states, age: age, completion: $1)
         }
-        if try arguments.wantsJson() {
-            let rows = found.map { entry in
-                Json.object([
-                    ("transactionalId", .string(entry.transactionalId)), ("producerId", .int(entry.producerId)),
-                    ("state", .string(entry.state)), ("coordinator", .int(entry.coordinator.rawValue)),
-                ])
-            }
-            try TextTable.printText(Json.array(rows).text + "\n")
-        } else {
-            var table = TextTable("ID", "PRODUCER", "STATE", "COORDINATOR")
-            table.rows = found.map { [$0.transactionalId.printable, "\($0.producerId)", $0.state, "\($0.coordinator)"] }
-            try TextTable.printText(table.text(withHeadings: !arguments.has("--no-headers")))
-        }
+        try Listing(
+            found,
+            .both("ID", "transactionalId") { .string($0.transactionalId) }, .both("PRODUCER", "producerId") { .int($0.producerId) },
+            .both("STATE", "state") { .string($0.state) }, .both("COORDINATOR", "coordinator") { .int($0.coordinator.rawValue) }
+        ).print(arguments)
         return 0
     }
 
@@ -66,7 +58,7 @@ package enum TransactionCommand {
         let session = try Session(arguments)
         let found = try arguments.positional.map { try session.transaction($0) }
         if try arguments.wantsJson() {
-            try TextTable.printText(Json.array(found.map { .object(fields(of: $0)) }).text + "\n")
+            try Json.array(found.map { .object(fields(of: $0)) }).print()
             return 0
         }
         for entry in found {
@@ -116,23 +108,14 @@ package enum TransactionCommand {
         let session = try Session(arguments)
         let age = try arguments.duration("--older-than") ?? .seconds(900)
         let found = try session.hangingTransactions(in: arguments.all("--topic"), age: age)
-        if try arguments.wantsJson() {
-            let rows = found.map { entry in
-                Json.object([
-                    ("partition", .string("\(entry.partition)")), ("producerId", .int(entry.producerId)),
-                    ("epoch", .int(entry.epoch)), ("startOffset", .int(entry.start.rawValue)),
-                    ("lastTimestampMs", .int(entry.lastTimestamp.milliseconds)),
-                ])
-            }
-            try TextTable.printText(Json.array(rows).text + "\n")
-        } else {
-            var table = TextTable("PARTITION", "PRODUCER", "EPOCH", "START", "LAST RECORD")
-            table.rows = found.map {
-                ["\($0.partition)", "\($0.producerId)", "\($0.epoch)", "\($0.start)", TimeExpression.text($0.lastTimestamp)]
-            }
-            try TextTable.printText(table.text(withHeadings: !arguments.has("--no-headers")))
-            if found.isEmpty { session.printDiagnostic("no transaction hangs") }
-        }
+        try Listing(
+            found,
+            .both("PARTITION", "partition") { .string("\($0.partition)") }, .both("PRODUCER", "producerId") { .int($0.producerId) },
+            .both("EPOCH", "epoch") { .int($0.epoch) }, .both("START", "startOffset") { .int($0.start.rawValue) },
+            .json("lastTimestampMs") { .int($0.lastTimestamp.milliseconds) },
+            .table("LAST RECORD") { TimeExpression.text($0.lastTimestamp) }
+        ).print(arguments)
+        if found.isEmpty, try !arguments.wantsJson() { session.printDiagnostic("no transaction hangs") }
         return 0
     }
 

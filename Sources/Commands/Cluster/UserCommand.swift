@@ -72,18 +72,11 @@ package enum UserCommand {
         try arguments.requireAtMost(0)
         let users = try users(try Session(arguments))
         func mechanism(_ user: UserInfo) -> String { ScramMechanism(rawValue: user.mechanism)?.name ?? "\(user.mechanism)" }
-        if try arguments.wantsJson() {
-            let rows = users.map { user in
-                Json.object([
-                    ("user", .string(user.name)), ("mechanism", .string(mechanism(user))), ("iterations", .int(user.iterations)),
-                ])
-            }
-            try TextTable.printText(Json.array(rows).text + "\n")
-        } else {
-            var table = TextTable("USER", "MECHANISM", "ITERATIONS")
-            table.rows = users.map { [$0.name, mechanism($0), "\($0.iterations)"] }
-            try TextTable.printText(table.text(withHeadings: !arguments.has("--no-headers")))
-        }
+        try Listing(
+            users,
+            .both("USER", "user") { .string($0.name) }, .both("MECHANISM", "mechanism") { .string(mechanism($0)) },
+            .both("ITERATIONS", "iterations") { .int($0.iterations) }
+        ).print(arguments)
         return 0
     }
 

@@ -6,34 +6,7 @@ import Channel
 import Client
 import Environment
 import Reactor
-import Synchronization
 import Security
-
-/// Passes values from the event loop to the main thread.
-final class Inbox<Value: Sendable>: Sendable {
-    private let point = WaitPoint()
-    private let stored = Mutex<[Value]>([])
-
-    /// Adds a value. Any thread may call it.
-    func put(_ value: Value) {
-        stored.withLock { $0.append(value) }
-        point.locked { point.wakeAll() }
-    }
-
-    /// Waits for values and removes them in order.
-    func takeAll() -> [Value] {
-        point.locked {
-            while true {
-                let taken = stored.withLock { stored in
-                    defer { stored = [] }
-                    return stored
-                }
-                if !taken.isEmpty { return taken }
-                point.wait()
-            }
-        }
-    }
-}
 
 /// Prints the connection error if no broker responds after a second, and a message when one does again. Owner: the event loop.
 private final class ConnectionNotice {
@@ -112,30 +85,18 @@ final class Session: WaitingClient {
         }
         let loop = environment.loops[0]
         self.loop = loop
-        let made = Inbox<Confined<ClusterClient>>()
-        let chosen = settings
-        loop.post { made.put(Confined(ClusterClient(environment, on: loop, chosen), to: loop)) }
-        let client = made.takeAll()[0]
+        let client = loop.make { [settings] in ClusterClient(environment, on: loop, settings) }
         self.client = client
-        guard !isQuiet else {
-            notice = nil
-            return
-        }
-        let notices = Inbox<Confined<ConnectionNotice>>()
-        let advice = ConnectionAdvice(properties, bootstrap: chosen.bootstrap)
-        loop.post { notices.put(Confined(ConnectionNotice(client.value, advice), to: loop)) }
-        notice = notices.takeAll()[0]
+        let advice = ConnectionAdvice(properties, bootstrap: settings.bootstrap)
+        notice = isQuiet ? nil : loop.make { ConnectionNotice(client.value, advice) }
     }
 
     /// Runs `body` inside the event loop and waits for the value that it passes to its last argument.
     func call<Value: Sendable>(_ body: @escaping @Sendable (ClusterClient, @escaping (Value) -> Void) -> Void) -> Value {
-        let inbox = Inbox<Value>()
-        let (client, notice) = (client, notice)
-        loop.post {
+        loop.wait { [client, notice] done in
             notice?.value.schedule()
-            body(client.value) { inbox.put($0) }
+            body(client.value, done)
         }
-        return inbox.takeAll()[0]
     }
 
     /// Runs an operation with a deadline and returns its value. Throws its error.

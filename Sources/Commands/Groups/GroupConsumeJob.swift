@@ -31,7 +31,7 @@ final class GroupConsumeJob {
     private let stopsAtEnd: Bool
     private let printer: RecordPrinter
     private let session: Session
-    private let events = Inbox<Event>()
+    private let events = WaitingQueue<Event>()
     private var consumer: Confined<GroupConsumer>?
     private var unfinished: Set<TopicPartition> = []
     private var hasAssignment = false
@@ -93,7 +93,7 @@ final class GroupConsumeJob {
 
     private func begin() throws {
         let (settings, events, loop) = (settings, events, session.loop)
-        let made = Inbox<Confined<GroupConsumer>>()
+        let made = WaitingQueue<Confined<GroupConsumer>>()
         session.post { client in
             let consumer = GroupConsumer(client, settings)
             made.put(Confined(consumer, to: loop))
@@ -118,7 +118,7 @@ final class GroupConsumeJob {
     private func close() {
         guard let consumer else { return }
         let (loop, timeout) = (session.loop, session.timeout)
-        let closed = Inbox<Bool>()
+        let closed = WaitingQueue<Bool>()
         loop.post { consumer.value.close(deadline: loop.now + timeout) { closed.put(true) } }
         _ = closed.takeAll()
     }

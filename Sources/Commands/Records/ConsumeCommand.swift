@@ -100,7 +100,7 @@ private final class ConsumeJob {
     private let printer: RecordPrinter
     private let settings: ConsumerSettings
     private let session: Session
-    private let events = Inbox<Event>()
+    private let events = WaitingQueue<Event>()
     private var stops: [TopicPartition: Offset] = [:]
     private var unfinished: Set<TopicPartition> = []
     private var printed = 0
@@ -199,7 +199,7 @@ private final class ConsumeJob {
         let settings = settings
         let events = events
         let loop = session.loop
-        let made = Inbox<Confined<Consumer>>()
+        let made = WaitingQueue<Confined<Consumer>>()
         session.post { client in
             let consumer = Consumer(client, settings)
             made.put(Confined(consumer, to: loop))

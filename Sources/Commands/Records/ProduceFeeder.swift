@@ -51,7 +51,7 @@ final class ProduceFeeder: Sendable {
         self.session = session
         self.topic = topic
         self.report = report
-        let made = Inbox<Confined<Producer>>()
+        let made = WaitingQueue<Confined<Producer>>()
         let loop = session.loop
         session.post { client in made.put(Confined(Producer(client, settings), to: loop)) }
         target = made.takeAll()[0]
@@ -103,7 +103,7 @@ final class ProduceFeeder: Sendable {
     func noticeSignals() {
         // The first step may run before the event loop reads the signals, the second one runs after it.
         for _ in 0..<2 {
-            let passed = Inbox<Bool>()
+            let passed = WaitingQueue<Bool>()
             session.loop.post { passed.put(true) }
             _ = passed.takeAll()
         }
@@ -116,7 +116,7 @@ final class ProduceFeeder: Sendable {
             while state.withLock({ $0.isStopped }) { point.wait() }
             state.withLock { $0.isFinishing = true }
         }
-        let ended = Inbox<Bool>()
+        let ended = WaitingQueue<Bool>()
         session.loop.post { [self] in flush { ended.put(true) } }
         _ = ended.takeAll()
         if state.withLock({ $0.committed != nil }) { endTransaction(isCommitted: isWhole) }
@@ -205,7 +205,7 @@ extension ProduceFeeder {
     /// thread.
     private func endTransaction(isCommitted: Bool) {
         let target = target
-        let accepted = Inbox<Bool>()
+        let accepted = WaitingQueue<Bool>()
         session.loop.post { [self] in flush { accepted.put(true) } }
         _ = accepted.takeAll()
         let commits = isCommitted && state.withLock { $0.account.error == nil }

@@ -88,7 +88,7 @@ enum DeadLetterRedrive {
         guard !json else {
             let rows = sorted.map { Json.object([("topic", .string($0.key)), ("records", .int($0.value))]) }
             let document = Json.object([("from", .string(topic.name)), ("executed", .bool(isExecuted)), ("to", .array(rows))])
-            return try TextTable.printText(document.text + "\n")
+            return try document.print()
         }
         var table = TextTable("FROM", "TO", "RECORDS")
         table.rows = sorted.map { [topic.name, $0.key, "\($0.value)"] }

@@ -49,7 +49,7 @@ final class WorkJob {
     private let count: Int?
     private let timeLimit: Duration
     private let printer: RecordPrinter
-    private let events = Inbox<Event>()
+    private let events = WaitingQueue<Event>()
     private var consumer: Confined<ShareConsumer>?
     private var waiting: [Job] = []
     private var running: [Int: Job] = [:]
@@ -120,7 +120,7 @@ final class WorkJob {
 
     private func begin() throws {
         let (settings, events, loop) = (settings, events, session.loop)
-        let made = Inbox<Confined<ShareConsumer>>()
+        let made = WaitingQueue<Confined<ShareConsumer>>()
         session.post { client in
             let consumer = ShareConsumer(client, settings)
             made.put(Confined(consumer, to: loop))
@@ -145,7 +145,7 @@ final class WorkJob {
         guard let consumer else { return }
         self.consumer = nil
         let (loop, timeout) = (session.loop, session.timeout)
-        let closed = Inbox<Result<Void, ClientError>>()
+        let closed = WaitingQueue<Result<Void, ClientError>>()
         loop.post { consumer.value.close(deadline: loop.now + timeout) { closed.put($0) } }
         if case .failure(let error) = closed.takeAll()[0] {
             session.printDiagnostic("martlet work: \(error); other workers may get these records again")

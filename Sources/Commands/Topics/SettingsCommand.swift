@@ -195,12 +195,12 @@ struct SettingsOwner: Sendable {
             (words.isEmpty || words.contains { entry.name.contains($0) }) && !(arguments.has("--changed") && entry.source == 5)
         }
         if json {
-            try TextTable.printText(Json.array(found.map(\.json)).text + "\n")
+            try Json.array(found.map(\.json)).print()
             return 0
         }
         var table = TextTable("SETTING", "VALUE", "MEANS", "FROM")
         table.rows = found.map { [$0.name, $0.shownValue, $0.meaning ?? "-", $0.sourceName] }
-        try TextTable.printText(table.text(withHeadings: !arguments.has("--no-headers")))
+        try table.print(arguments)
         return 0
     }
 }

@@ -48,7 +48,7 @@ enum TopicDeleteRecords {
     }
 
     @Sendable private static func run(_ arguments: Arguments) throws -> Int32 {
-        let json = try arguments.wantsJson()
+        _ = try arguments.wantsJson()
         let before = try arguments.value("--before").map { try place($0) }
         let table = try arguments.value("--from-file").map { try offsets(ofFile: $0) }
         guard (before == nil) != (table == nil) else {
@@ -70,22 +70,13 @@ enum TopicDeleteRecords {
         let deletions = try deletions(places, session)
         let isExecuted = arguments.isExecuted
         let due = deletions.filter { $0.count > 0 }
-        if json {
-            let rows = deletions.map { deletion in
-                Json.object([
-                    ("topic", .string(deletion.partition.topic)), ("partition", .int(deletion.partition.partition)),
-                    ("begin", .int(deletion.begin.rawValue)), ("newBegin", .int(deletion.newBegin.rawValue)),
-                    ("count", .int(deletion.count)),
-                ])
-            }
-            try TextTable.printText(Json.object([("executed", .bool(isExecuted)), ("partitions", .array(rows))]).text + "\n")
-        } else {
-            var table = TextTable("TOPIC", "PARTITION", "BEGIN", "NEW-BEGIN", "COUNT")
-            table.rows = deletions.map {
-                [$0.partition.topic, "\($0.partition.partition)", "\($0.begin)", "\($0.newBegin)", "\($0.count)"]
-            }
-            try TextTable.printText(table.text(withHeadings: !arguments.has("--no-headers")))
-        }
+        try Listing(
+            deletions,
+            .both("TOPIC", "topic") { .string($0.partition.topic) },
+            .both("PARTITION", "partition") { .int($0.partition.partition) },
+            .both("BEGIN", "begin") { .int($0.begin.rawValue) }, .both("NEW-BEGIN", "newBegin") { .int($0.newBegin.rawValue) },
+            .both("COUNT", "count") { .int($0.count) }
+        ).print(arguments) { .object([("executed", .bool(isExecuted)), ("partitions", $0)]) }
         guard !due.isEmpty else {
             session.printDiagnostic("there are no records to delete")
             return 0

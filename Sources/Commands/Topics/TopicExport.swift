@@ -54,7 +54,7 @@ enum TopicExport {
         let head = Json.object([
             ("exported", .string(name)), ("partitions", .int(topic.partitions.count)), ("settings", .object(own)),
         ])
-        try TextTable.printText(head.text + "\n")
+        try head.print()
         let words = [name, "--offset", arguments.value("--offset") ?? "start", "-e", "--read-committed", "-o", "json"]
         let reading = try Arguments(ConsumeCommand.spec, path: arguments.path, (words + arguments.connectionWords)[...])
         return try ConsumeCommand.spec.run?(reading) ?? 0

@@ -27,29 +27,18 @@ enum TopicListing {
 
     @Sendable private static func runList(_ arguments: Arguments) throws -> Int32 {
         try arguments.requireAtMost(0)
-        let json = try arguments.wantsJson()
+        _ = try arguments.wantsJson()
         let session = try Session(arguments)
         var topics: [TopicInfo] = try session.admin { $0.listTopics(completion: $1) }
         if !arguments.has("--internal") { topics.removeAll { $0.isInternal } }
         if topics.isEmpty { session.printDiagnostic("there are no topics") }
-        if json {
-            let list = Json.array(
-                topics.map { topic in
-                    .object([
-                        ("name", .string(topic.name)), ("id", .string(topic.id.description)),
-                        ("partitions", .int(topic.partitions.count)),
-                        ("replicationFactor", .int(topic.partitions.first?.replicas.count ?? 0)),
-                        ("internal", .bool(topic.isInternal)),
-                    ])
-                })
-            try TextTable.printText(list.text + "\n")
-            return 0
-        }
-        var table = TextTable("NAME", "PARTITIONS", "REPLICAS")
-        table.rows = topics.map { topic in
-            [topic.name, "\(topic.partitions.count)", "\(topic.partitions.first?.replicas.count ?? 0)"]
-        }
-        try TextTable.printText(table.text(withHeadings: !arguments.has("--no-headers")))
+        try Listing(
+            topics,
+            .both("NAME", "name") { .string($0.name) }, .json("id") { .string($0.id.description) },
+            .both("PARTITIONS", "partitions") { .int($0.partitions.count) },
+            .both("REPLICAS", "replicationFactor") { .int($0.partitions.first?.replicas.count ?? 0) },
+            .json("internal") { .bool($0.isInternal) }
+        ).print(arguments)
         return 0
     }
 
@@ -73,7 +62,7 @@ enum TopicListing {
             return TopicDescription(topic: topic, settings: settings, gaps: gaps)
         }
         if json {
-            try TextTable.printText(Json.array(described.map(\.json)).text + "\n")
+            try Json.array(described.map(\.json)).print()
         } else {
             let headings = !arguments.has("--no-headers")
             try TextTable.printText(described.map { $0.text(withHeadings: headings) }.joined())

@@ -68,7 +68,7 @@ package struct NodeConfiguration: Sendable {
                 if isForStart { problems += startProblems }
             }
         }
-        if let problem = checkAdminListener() { problems.append(problem) }
+        problems += [checkAdminListener(), checkAmqpListeners()].compactMap(\.self)
         if !problems.contains(where: { $0.key.hasPrefix("group.") }), let problem = problem(withTimesOf: [:]) {
             problems.append(problem)
         }

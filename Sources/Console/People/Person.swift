@@ -7,28 +7,6 @@ import Client
 import Environment
 import Reactor
 import Security
-import Synchronization
-
-/// A value that one thread waits for and another one gives.
-final class Promise<Value: Sendable>: Sendable {
-    private let point = WaitPoint()
-    private let stored = Mutex<Value?>(nil)
-
-    /// Only the first call has an effect.
-    func complete(_ value: Value) {
-        stored.withLock { $0 = $0 ?? value }
-        point.locked { point.wakeAll() }
-    }
-
-    func wait() -> Value {
-        point.locked {
-            while true {
-                if let value = stored.withLock(\.self) { return value }
-                point.wait()
-            }
-        }
-    }
-}
 
 /// Any thread but that of the event loop may call.
 final class Person: WaitingClient {
@@ -54,19 +32,14 @@ final class Person: WaitingClient {
         settings.channel.clientId = "martlet-console"
         settings.channel.softwareName = "martlet-console"
         settings.channel.softwareVersion = programVersion
-        let made = Promise<Confined<ClusterClient>>()
-        let (loop, chosen) = (environment.loops[0], settings)
-        loop.post { made.complete(Confined(ClusterClient(own, on: loop, chosen), to: loop)) }
-        client = made.wait()
+        let loop = environment.loops[0]
+        client = loop.make { [settings] in ClusterClient(own, on: loop, settings) }
         self.environment = environment
     }
 
     /// Runs `body` inside the event loop, and waits for what it passes to its last argument.
     func call<Value: Sendable>(_ body: @escaping @Sendable (ClusterClient, @escaping (Value) -> Void) -> Void) -> Value {
-        let answer = Promise<Value>()
-        let client = client
-        client.confinement.post { body(client.value) { answer.complete($0) } }
-        return answer.wait()
+        client.confinement.wait { [client] in body(client.value, $0) }
     }
 
     /// Connects, and returns why that failed; nil if it worked.

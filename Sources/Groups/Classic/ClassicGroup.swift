@@ -52,7 +52,10 @@ package struct ClassicGroup: Sendable {
     private(set) var staticMembers: [String: String] = [:]
     var pendingMembers: Set<String> = []
     var pendingSync: Set<String> = []
-    private(set) var joiningCount = 0
+    /// The members whose JoinGroup waits: `0 <= joiningCount <= members.count`.
+    private(set) var joiningCount = 0 {
+        didSet { precondition(joiningCount >= 0, "only a member that waits stops to wait") }
+    }
     /// The number of members that support each protocol.
     private var supported: [String: Int] = [:]
     /// The topics that the members subscribe to; nil if unknown.

@@ -34,6 +34,8 @@ extension ConsumerGroup {
     }
 
     mutating func emitEpoch(_ epoch: Int32, hash: Int64, _ result: inout GroupResult) {
+        // A group begins in epoch 1, and one that was a classic group then takes over its generation, whatever that is.
+        precondition(epoch > self.epoch || self.epoch == .max || self.epoch == 1, "the epoch of a group only rises")
         let value = ConsumerGroupMetadataValue {
             $0.epoch = epoch
             $0.metadataHash = hash

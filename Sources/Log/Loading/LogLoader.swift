@@ -236,7 +236,8 @@ package struct LogLoader {
         if isDurable, let next, indexed.contains(base) {
             let found = try fileSystem.storage.attributes(path)
             let segment = Segment(
-                sealedAt: found?.size ?? 0, base: base, directory: directory, fileSystem: fileSystem, handles: handles)
+                sealedAt: found?.size ?? 0, base: base, in: LocalSegmentStore(directory: directory, fileSystem: fileSystem),
+                handles: handles)
             return Loaded(segment: segment, tail: LogTail(at: next))
         }
         let (file, size) = try fileSystem.storage.openWithSize(path, .update)

@@ -39,7 +39,8 @@ extension Segment {
             part,
             or: { () throws(StorageError) in
                 guard mayWait else { throw .file(.wouldBlock) }
-                let (file, size) = try fileSystem.storage.openWithSize(path(kind))
+                let file = try store.open(base, kind, mayChange: false)
+                let size = try file.storage.size()
                 return SparseIndex<Entry>(window: try file.storage.window(count: size - size % Entry.byteCount))
             }, keep)
         return try body(index)

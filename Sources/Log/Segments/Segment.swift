@@ -11,8 +11,9 @@ import Synchronization
 /// A segment, shared by the log and its readers. Its files are closed with the last reference, or when a sealed segment is idle.
 package final class Segment: Sendable {
     package let base: Offset
-    package let directory: String
-    let fileSystem: any FileSystem
+    let store: any SegmentStore
+    /// The file system of a local store; nil for any other.
+    private let localFiles: (any FileSystem)?
     let handles: SegmentHandles?
     /// Whether the files were used since the last call of `wasUsed`.
     private let isUsed = Atomic(false)
@@ -65,8 +66,7 @@ package final class Segment: Sendable {
     ) {
         self.handles = handles
         self.base = base
-        self.directory = directory
-        self.fileSystem = fileSystem
+        (store, localFiles) = (LocalSegmentStore(directory: directory, fileSystem: fileSystem), fileSystem)
         self.capacity = capacity
         self.foundSize = foundSize
         var state = State(foundSize: foundSize)
@@ -79,13 +79,11 @@ package final class Segment: Sendable {
 
     /// A sealed segment with synced files, which are opened when they are first needed. `isChecked` says that this process wrote it.
     package init(
-        sealedAt size: Int, base: Offset, directory: String, fileSystem: any FileSystem, isChecked: Bool = false,
-        handles: SegmentHandles? = nil
+        sealedAt size: Int, base: Offset, in store: any SegmentStore, isChecked: Bool = false, handles: SegmentHandles? = nil
     ) {
         self.handles = handles
         self.base = base
-        self.directory = directory
-        self.fileSystem = fileSystem
+        (self.store, localFiles) = (store, (store as? LocalSegmentStore)?.fileSystem)
         capacity = size
         foundSize = isChecked ? 0 : size
         state = Mutex(State(size: size, mayClose: true, foundSize: foundSize))
@@ -93,9 +91,17 @@ package final class Segment: Sendable {
 
     // MARK: Files
 
+    var isLocal: Bool { localFiles != nil }
+
+    /// For all that writes.
+    private var fileSystem: any FileSystem {
+        guard let localFiles else { preconditionFailure("only local segments are written") }
+        return localFiles
+    }
+
     /// The .log file, opened if it is not open.
     package func file() throws(StorageError) -> any File {
-        try opened({ $0.file }, or: { () throws(StorageError) in try fileSystem.storage.open(path(.log), .update) }) {
+        try opened({ $0.file }, or: { () throws(StorageError) in try store.open(base, .log, mayChange: true) }) {
             $0.file = $1
         }
     }
@@ -184,7 +190,7 @@ package final class Segment: Sendable {
 
     private static let indexKinds: [SegmentFileKind] = [.offsetIndex, .timeIndex, .transactionIndex]
 
-    package func path(_ kind: SegmentFileKind) -> String { directory + "/" + SegmentFiles.name(base, kind) }
+    package func path(_ kind: SegmentFileKind) -> String { store.path(base, kind) }
 
     /// Adds the index entries of a published batch.
     package func addEntries(_ admission: LogTail.Admission) {
@@ -207,7 +213,7 @@ package final class Segment: Sendable {
         guard mayWait else { throw .file(.wouldBlock) }
         let path = path(.transactionIndex)
         var found: [AbortedTransaction] = []
-        if let content = try CheckpointFile.content(path, fileSystem) {
+        if let content = try store.content(base, .transactionIndex) {
             do throws(DecodeError) {
                 found = try TransactionIndex.decode(content)
             } catch {
@@ -297,7 +303,7 @@ package final class Segment: Sendable {
         if let known { return known }
         let head: ByteSlice
         do throws(StorageError) {
-            let file = if let open { open } else { try fileSystem.storage.open(path(.log), .read) }
+            let file = if let open { open } else { try store.open(base, .log, mayChange: false) }
             head = try file.storage.read(at: 0, count: BatchHeader.size)
         } catch {
             throw state.withLock { $0.areFilesClosed } ? .closed : error
@@ -313,8 +319,7 @@ package final class Segment: Sendable {
 
     /// The time of the last change of the .log file.
     package func lastChange() throws(StorageError) -> Timestamp {
-        let found = try fileSystem.storage.attributes(path(.log))
-        return Timestamp(milliseconds: found?.modified ?? .max)
+        try store.lastChange(base) ?? Timestamp(milliseconds: .max)
     }
 }
 

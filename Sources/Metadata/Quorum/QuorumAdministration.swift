@@ -1,6 +1,7 @@
 // Requests to describe the metadata quorum and to change its voters (KIP-595, KIP-836, KIP-853). The quorum's leader handles
 // them.
 
+import Authorization
 import Basics
 import Configuration
 import Environment

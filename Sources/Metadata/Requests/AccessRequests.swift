@@ -1,6 +1,7 @@
 // CreateAcls and DeleteAcls. Without an authorizer the response is SECURITY_DISABLED, as in Kafka: tools that mirror clusters expect this
 // and continue.
 
+import Authorization
 import Controller
 package import WireProtocol
 

@@ -1,8 +1,9 @@
 // Requests of clients that the active controller handles. Any broker accepts them and forwards them (KIP-590, `Envelope`). The
 // response leaves when all loops of the controller's node have applied the change.
 
-import Controller
+import Authorization
 import Basics
+import Controller
 import Environment
 package import WireProtocol
 
@@ -35,10 +36,6 @@ extension MetadataDriver {
 
 // MARK: Topics
 
-extension CreateTopicsResponse.CreatableTopicResult: ErrorAndMessage {}
-extension DeleteTopicsResponse.DeletableTopicResult: ErrorAndMessage {}
-extension CreatePartitionsResponse.CreatePartitionsTopicResult: ErrorAndMessage {}
-
 extension CreateTopicsRequest: ControllerRequest {
     package func decide(on driver: MetadataDriver, completion: @escaping (Result<Response, MetadataFailure>) -> Void) {
         decide(on: driver, by: Requester(principal: .anonymous), completion: completion)
@@ -54,13 +51,7 @@ extension CreateTopicsRequest: ControllerRequest {
 
     package func errorResponse(_ code: ErrorCode) -> Response {
         Response {
-            $0.topics = topics.map { topic in
-                Response.CreatableTopicResult(code) {
-                    $0.name = topic.name
-                    // Tools show the text of Kafka.
-                    if code == .topicAuthorizationFailed { $0.errorMessage = "Authorization failed." }
-                }
-            }
+            $0.topics = topics.map { .init(refusing: $0, code, isExplained: true) }
         }
     }
 
@@ -75,19 +66,6 @@ extension DeleteTopicsRequest: ControllerRequest {
     package func decide(
         on driver: MetadataDriver, by requester: Requester, completion: @escaping (Result<Response, MetadataFailure>) -> Void
     ) { driver.decide(by: requester, refusingFrom: 5, { $0.deleteTopics(self, quota: $1) }, completion: completion) }
-
-    /// Each topic has an entry that names it as the request does.
-    package func errorResponse(_ code: ErrorCode) -> Response {
-        Response {
-            $0.responses = topicNames.map { name in Response.DeletableTopicResult(code) { $0.name = name } }
-            $0.responses += topics.map { topic in
-                Response.DeletableTopicResult(code) {
-                    $0.name = topic.name
-                    $0.topicId = topic.topicId
-                }
-            }
-        }
-    }
 
     package static func errorCodes(in response: Response) -> [ErrorCode] { response.responses.map(\.errorCode) }
 }
@@ -107,7 +85,7 @@ extension CreatePartitionsRequest: ControllerRequest {
 
     package func errorResponse(_ code: ErrorCode) -> Response {
         Response {
-            $0.results = topics.map { topic in Response.CreatePartitionsTopicResult(code) { $0.name = topic.name } }
+            $0.results = topics.map { .init(refusing: $0, code, isExplained: true) }
         }
     }
 
@@ -115,9 +93,6 @@ extension CreatePartitionsRequest: ControllerRequest {
 }
 
 // MARK: Partitions
-
-extension ElectLeadersResponse.PartitionResult: ErrorAndMessage {}
-extension AlterPartitionReassignmentsResponse.ReassignablePartitionResponse: ErrorAndMessage {}
 
 extension ElectLeadersRequest: ControllerRequest {
     package func decide(on driver: MetadataDriver, completion: @escaping (Result<Response, MetadataFailure>) -> Void) {
@@ -128,12 +103,7 @@ extension ElectLeadersRequest: ControllerRequest {
     package func errorResponse(_ code: ErrorCode) -> Response {
         Response {
             $0.errorCode = code
-            $0.replicaElectionResults = (topicPartitions ?? []).map { topic in
-                Response.ReplicaElectionResult {
-                    $0.topic = topic.topic
-                    $0.partitionResult = topic.partitions.map { id in Response.PartitionResult(code) { $0.partitionId = id } }
-                }
-            }
+            $0.replicaElectionResults = (topicPartitions ?? []).map { .init(refusing: $0, code, isExplained: true) }
         }
     }
 
@@ -152,14 +122,7 @@ extension AlterPartitionReassignmentsRequest: ControllerRequest {
         Response {
             $0.errorCode = code
             $0.errorMessage = code.message
-            $0.responses = topics.map { topic in
-                Response.ReassignableTopicResponse {
-                    $0.name = topic.name
-                    $0.partitions = topic.partitions.map { partition in
-                        Response.ReassignablePartitionResponse(code) { $0.partitionIndex = partition.partitionIndex }
-                    }
-                }
-            }
+            $0.responses = topics.map { .init(refusing: $0, code, isExplained: true) }
         }
     }
 

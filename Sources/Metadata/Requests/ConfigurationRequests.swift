@@ -1,6 +1,7 @@
 // AlterConfigs replaces all values of a resource, IncrementalAlterConfigs (KIP-339) changes some. Each resource has its own
 // result.
 
+import Authorization
 import Controller
 package import WireProtocol
 

@@ -1,6 +1,6 @@
 // The requests that the active controller handles, and their errors when there is none.
 
-package import Access
+import Access
 package import Authorization
 package import Basics
 package import ClusterImage
@@ -22,18 +22,14 @@ package struct Requester: Sendable {
 }
 
 /// A request for the active controller.
-package protocol ControllerRequest: GuardedRequest {
-    /// The right on the cluster that the whole request needs. A request whose entries need rights of their own has a `restrict` instead.
-    static var right: AccessOperation { get }
+package protocol ControllerRequest: ClusterRequest {
     /// Handles the request. Inside the controller's loop, and only while it is active. `completion` runs when the records are
     /// committed.
     func decide(on driver: MetadataDriver, completion: @escaping (Result<Response, MetadataFailure>) -> Void)
     /// Handles the request of `requester`. Only requests for tokens, and those that a quota limits, depend on who asks.
     func decide(
         on driver: MetadataDriver, by requester: Requester, completion: @escaping (Result<Response, MetadataFailure>) -> Void)
-    /// Returns a response in which everything has the error `code`.
-    func errorResponse(_ code: ErrorCode) -> Response
-    /// Returns the same response; requests that name the active controller add it.
+    /// Returns `errorResponse`; requests that name the active controller add it.
     func errorResponse(_ code: ErrorCode, by driver: MetadataDriver?) -> Response
     /// Returns the error codes that `errorResponse` sets.
     static func errorCodes(in response: Response) -> [ErrorCode]
@@ -48,13 +44,6 @@ package protocol ControllerRequest: GuardedRequest {
 }
 
 extension ControllerRequest {
-    /// The right of nodes.
-    package static var right: AccessOperation { .clusterAction }
-
-    package func restrict(to access: ClientAccess, _ form: RequestForm) -> Restriction<Response> {
-        access.allows(Self.right, .cluster) ? .none : .refused(errorResponse(.clusterAuthorizationFailed))
-    }
-
     package func decide(
         on driver: MetadataDriver, by requester: Requester, completion: @escaping (Result<Response, MetadataFailure>) -> Void
     ) { decide(on: driver, completion: completion) }

@@ -1,11 +1,11 @@
 // Forwards a client's request to the active controller on another node (KIP-590). An Envelope request carries it in the
 // client's version, with the client's identity.
 
-import Controller
 import Access
 import Authorization
 package import Basics
 import Bytes
+import Controller
 package import WireProtocol
 
 /// The client that a broker forwards a request for.

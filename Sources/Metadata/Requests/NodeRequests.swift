@@ -1,6 +1,7 @@
 // Requests of nodes to the active controller: registration, heartbeats, producer ids, and the log directories and in-sync
 // replicas of partitions. `Controller` makes the decisions.
 
+import Authorization
 import Basics
 import ClusterImage
 import Controller

@@ -1,5 +1,6 @@
 // AlterClientQuotas, and the quota of partitions that a client creates and deletes (KIP-599).
 
+import Authorization
 import Basics
 import ClusterImage
 import Controller

@@ -1,5 +1,6 @@
 // Requests for delegation tokens (KIP-48). The controller finds a token by its secret, and adds the secret to a new one.
 
+import Authorization
 package import Basics
 import Bytes
 import ClusterImage
@@ -76,16 +77,6 @@ extension DelegationTokenRequest {
 }
 
 extension CreateDelegationTokenRequest: DelegationTokenRequest {
-    package func errorResponse(_ code: ErrorCode, for requester: Principal) -> Response {
-        let owner = owner ?? requester
-        return Response {
-            $0.errorCode = code
-            ($0.principalType, $0.principalName) = (owner.type, owner.name)
-            ($0.tokenRequesterPrincipalType, $0.tokenRequesterPrincipalName) = (requester.type, requester.name)
-            ($0.issueTimestampMs, $0.expiryTimestampMs, $0.maxTimestampMs) = (-1, -1, -1)
-        }
-    }
-
     package func decide(
         on driver: MetadataDriver, by requester: Requester, completion: @escaping (Result<Response, MetadataFailure>) -> Void
     ) { driver.createToken(self, by: requester.principal, completion: completion) }

@@ -1,5 +1,6 @@
 // AlterUserScramCredentials: the controller stores keys that are computed from the salted password. Nobody can log in with them.
 
+import Authorization
 import Bytes
 import Controller
 import Security

@@ -7,6 +7,7 @@ import Basics
 import Bytes
 package import Environment
 import Synchronization
+package import Web
 
 package final class TokenKeys: Sendable {
     /// Times between two fetches.
@@ -99,7 +100,7 @@ package final class TokenKeys: Sendable {
         }
         guard begins else { return }
         if let timer { loop.cancel(timer) }
-        request.send { result in
+        request.ask { result in
             let keys = result.flatMap { text in
                 Result { () throws(SecurityError) in
                     let keys = try JsonWebKey.set(text)

@@ -2,6 +2,7 @@
 
 import Basics
 package import Environment
+package import Web
 
 extension TokenSource {
     /// The keys that say where tokens come from.

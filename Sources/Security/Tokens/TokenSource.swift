@@ -7,6 +7,7 @@ package import Basics
 package import Bytes
 package import Environment
 import Synchronization
+package import Web
 
 package final class TokenSource: Sendable {
     package enum Origin: Sendable {
@@ -55,7 +56,7 @@ package final class TokenSource: Sendable {
                 return (nil, !state.isFetching)
             }
             if let known { completion(.success(known)) }
-            if begins { request.send { self.finish($0) } }
+            if begins { request.ask { self.finish($0) } }
         }
     }
 

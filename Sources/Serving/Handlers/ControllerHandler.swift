@@ -1,6 +1,7 @@
 // Requests for the active controller. A broker forwards those of its clients. Requests that come by a listener for controllers
 // are handled only if this node has the active controller.
 
+import Authorization
 import Basics
 import Environment
 package import Metadata

@@ -94,12 +94,14 @@ enum DescribeShareOffsetsHandler {
 
     /// Finds the high watermarks of partitions, at this broker or at the brokers that lead them.
     private static func findEnds(
-        of partitions: [TopicPartition], _ context: LoopContext, then: @escaping ([TopicPartition: FoundOffset]) -> Void
+        of partitions: [TopicPartition], _ context: LoopContext, then: @escaping ([TopicPartition: PeerOffset]) -> Void
     ) {
-        var own: [TopicPartition: FoundOffset] = [:]
+        var own: [TopicPartition: PeerOffset] = [:]
         for id in partitions {
-            guard let replica = context.view.topic(id.topic)?.replicas[id.partition], replica.leader != nil else { continue }
-            own[id] = FoundOffset(.none, replica.highWatermark)
+            let topic = context.view.topic(id.topic)
+            if topic == nil { own[id] = PeerOffset(.unknownTopicOrPartition) }
+            guard let replica = topic?.replicas[id.partition], replica.leader != nil else { continue }
+            own[id] = PeerOffset(.none, replica.highWatermark)
         }
         context.peers.find(.end, of: partitions.filter { own[$0] == nil }, timeout: .seconds(10)) { then(own.merging($0) { $1 }) }
     }
@@ -120,7 +122,7 @@ enum DescribeShareOffsetsHandler {
     }
 
     private static func described(
-        _ partition: Int32, _ found: Summary?, _ end: FoundOffset?
+        _ partition: Int32, _ found: Summary?, _ end: PeerOffset?
     ) -> Partition {
         Partition {
             $0.partitionIndex = partition

@@ -66,10 +66,6 @@ enum ShareGroupDescribeHandler {
     }
 
     private static func failed(_ groupId: String, _ code: ErrorCode) -> Described {
-        Described {
-            $0.groupId = groupId
-            $0.errorCode = code
-            $0.errorMessage = code.message
-        }
+        Described(refusing: groupId, code, isExplained: true)
     }
 }

@@ -63,25 +63,18 @@ enum DescribeTransactionsHandler {
     static func handle(_ request: DescribeTransactionsRequest, _ call: Call) {
         let ids = request.transactionalIds
         GroupResponseCollector<State>.collect(ids.count, call) { index in
-            failed(ids[index], .invalidRequest)
+            State(refusing: ids[index], .invalidRequest)
         } request: { index, completion in
             call.shard.transactions.ask(ids[index]) { core, token, _ in
                 core.describe(ids[index], token)
             } then: { outcome in
                 switch outcome {
                 case .success(let state): completion(state)
-                case .failure(let error): completion(failed(ids[index], error.code))
+                case .failure(let error): completion(State(refusing: ids[index], error.code))
                 }
             }
         } done: { states in
             call.answer(DescribeTransactionsResponse { $0.transactionStates = states })
-        }
-    }
-
-    private static func failed(_ id: String, _ code: ErrorCode) -> State {
-        State {
-            $0.transactionalId = id
-            $0.errorCode = code
         }
     }
 }

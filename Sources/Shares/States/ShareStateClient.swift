@@ -226,6 +226,7 @@ private final class ShareStateSender<Request: ShareStateRequest> {
         let key = pending.key
         waitingCount -= 1
         var queue = queues[key] ?? []
+        precondition(queue.first === pending, "the calls for a partition end in their order")
         queue.removeFirst()
         queues[key] = queue.isEmpty ? nil : queue
         if let next = queue.first { begin(next) }

@@ -62,6 +62,7 @@ package struct StoredShareState: Hashable, Sendable {
     /// Returns the record of a change. It has only the ranges that the change contains.
     func update(with change: ShareStateChange) -> ShareUpdateValue {
         let start = max(change.startOffset ?? -1, state.startOffset ?? -1)
+        precondition(change.leaderEpoch >= leaderEpoch, "a state takes nothing from a former leader")
         return ShareUpdateValue {
             $0.snapshotEpoch = snapshotEpoch
             $0.leaderEpoch = max(leaderEpoch, change.leaderEpoch)

@@ -6,33 +6,17 @@
 
 package import Basics
 package import Coordination
-
-/// The key and the priority of a record, which decide when it is delivered.
-package struct ShareRecordTraits: Hashable, Sendable {
-    package static let priorityMax: UInt8 = 31
-    package static let defaultPriority: UInt8 = 4
-
-    package var offset: Int64
-    /// A digest of the key; 0 for a record without one.
-    package var key: UInt64
-    package var priority: UInt8
-
-    package init(offset: Int64, key: UInt64 = 0, priority: UInt8 = ShareRecordTraits.defaultPriority) {
-        self.offset = offset
-        self.key = key
-        self.priority = min(priority, ShareRecordTraits.priorityMax)
-    }
-}
+package import Records
 
 /// The traits of the records in a window, in order.
 struct ShareTraits: Hashable, Sendable {
     /// The traits of all records below are known.
     var end: Int64 = 0
-    private(set) var records: [ShareRecordTraits] = []
+    private(set) var records: [RecordTraits] = []
     /// Records that were chosen by their priority since the oldest one was.
     var choices = 0
 
-    mutating func append(_ record: ShareRecordTraits) { records.append(record) }
+    mutating func append(_ record: RecordTraits) { records.append(record) }
 
     mutating func remove(below offset: Int64) {
         end = max(end, offset)
@@ -52,7 +36,7 @@ extension SharePartition {
     }
 
     /// Adds what the log has from `nextTraits` up to `last`. Other offsets in between have no records for members.
-    package mutating func add(_ records: [ShareRecordTraits], through last: Int64) {
+    package mutating func add(_ records: [RecordTraits], through last: Int64) {
         let newCount = min(space(at: .none).limit, Int(max(0, last - endOffset + 1)))
         let last = min(last, endOffset + Int64(newCount) - 1)
         guard last >= traits.end else { return }
@@ -70,7 +54,7 @@ extension SharePartition {
     /// Returns the offsets of the records that a member gets next, in order.
     package mutating func choose(max count: Int, at now: Instant) -> [Int64] {
         guard count > 0, hasStoredStart else { return [] }
-        var queues = [[Int64]](repeating: [], count: settings.hasPriorities ? Int(ShareRecordTraits.priorityMax) + 1 : 1)
+        var queues = [[Int64]](repeating: [], count: settings.hasPriorities ? Int(RecordTraits.priorityMax) + 1 : 1)
         var busyKeys = heldKeys
         var index = 0
         for record in traits.records {

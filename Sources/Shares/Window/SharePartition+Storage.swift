@@ -38,6 +38,7 @@ extension SharePartition {
             run.condition.storage = .inWrite
             return true
         }
+        precondition((startOffset...endOffset).contains(write.startOffset), "a write moves the start within the window")
         write.completeCount = Int32(clamping: completeCount)
         return write
     }

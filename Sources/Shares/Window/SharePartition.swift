@@ -17,8 +17,12 @@ package struct SharePartition: Sendable {
     package var settings: ShareSettings
     /// The version of the stored state, which rises when the start offset is set from outside.
     package let stateEpoch: Int32
-    /// All records below it are done, and this is stored.
-    package private(set) var startOffset: Int64
+    /// All records below it are done, and this is stored. `startOffset <= endOffset`, and `runs` has exactly the records between them.
+    package private(set) var startOffset: Int64 {
+        didSet {
+            precondition(oldValue <= startOffset && startOffset <= endOffset, "the start of a window only rises, up to its end")
+        }
+    }
     /// The next offset that no member has had yet.
     package private(set) var endOffset: Int64
     /// The log has no records below this offset.
@@ -74,6 +78,7 @@ package struct SharePartition: Sendable {
     /// Adds the records up to `last` to the window.
     mutating func extend(through last: Int64, _ condition: ShareCondition = ShareCondition()) {
         guard last >= endOffset else { return }
+        precondition(runs.all.last?.last ?? startOffset - 1 == endOffset - 1, "the runs of a window reach its end")
         runs.append(ShareRun(first: endOffset, last: last, condition: condition))
         endOffset = last + 1
     }

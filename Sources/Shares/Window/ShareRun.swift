@@ -76,6 +76,7 @@ struct ShareCondition: Hashable, Sendable {
 }
 
 struct ShareRun: Hashable, Sendable {
+    /// `first <= last`.
     var first: Int64
     var last: Int64
     var condition: ShareCondition
@@ -93,6 +94,7 @@ extension Instant {
 
 /// The runs of a window, in order and without holes.
 struct ShareRuns: Hashable, Sendable {
+    /// `all[i].last + 1 == all[i + 1].first`.
     private(set) var all: [ShareRun] = []
 
     /// Returns the index of the run with `offset`, or of the first one behind it.
@@ -109,6 +111,8 @@ struct ShareRuns: Hashable, Sendable {
     mutating func append(_ run: ShareRun) { ShareRuns.append(run, to: &all) }
 
     private static func append(_ run: ShareRun, to runs: inout [ShareRun]) {
+        precondition(run.first <= run.last, "a run has records")
+        precondition(runs.isEmpty || runs[runs.count - 1].last + 1 == run.first, "the runs of a window have no holes")
         if let last = runs.last, last.condition == run.condition {
             runs[runs.count - 1].last = run.last
         } else {

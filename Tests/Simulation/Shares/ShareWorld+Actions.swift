@@ -2,6 +2,7 @@
 
 import Basics
 import Coordination
+import Records
 import Shares
 
 extension ShareWorld {
@@ -38,7 +39,7 @@ extension ShareWorld {
             let batches = log.read(from: next, count: 40)
             guard let last = batches.last?.last else { break }
             let records = batches.filter { !$0.isVoid }.flatMap { $0.first...$0.last }.map { offset in
-                ShareRecordTraits(offset: offset, key: log.keys[offset] ?? 0, priority: UInt8(clamping: offset % 7))
+                RecordTraits(offset: offset, key: log.keys[offset] ?? 0, priority: UInt8(clamping: offset % 7))
             }
             window.add(records, through: last)
         }

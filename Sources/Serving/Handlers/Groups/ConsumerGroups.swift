@@ -42,10 +42,10 @@ enum ConsumerGroupDescribeHandler {
         let operations = request.includeAuthorizedOperations ? AuthorizedOperations.group : Int32.min
         let isServed = call.servesConsumerGroups
         GroupResponseCollector<Described>.collect(request.groupIds.count, call) { index in
-            failed(request.groupIds[index], .invalidRequest)
+            Described(refusing: request.groupIds[index], .invalidRequest)
         } request: { index, add in
             let groupId = request.groupIds[index]
-            guard isServed else { return add(failed(groupId, .unsupportedVersion)) }
+            guard isServed else { return add(Described(refusing: groupId, .unsupportedVersion)) }
             call.askCoordinator(of: groupId) { core, token, moment in
                 core.describeConsumerGroup(groupId, token, moment)
             } then: { outcome in
@@ -53,18 +53,11 @@ enum ConsumerGroupDescribeHandler {
                 case .success(var described):
                     if !described.errorCode.isError { described.authorizedOperations = operations }
                     add(described)
-                case .failure(let error): add(failed(groupId, error.code))
+                case .failure(let error): add(Described(refusing: groupId, error.code))
                 }
             }
         } done: { groups in
             call.answer(ConsumerGroupDescribeResponse { $0.groups = groups })
-        }
-    }
-
-    private static func failed(_ groupId: String, _ code: ErrorCode) -> Described {
-        Described {
-            $0.groupId = groupId
-            $0.errorCode = code
         }
     }
 }

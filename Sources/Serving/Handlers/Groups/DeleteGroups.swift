@@ -13,7 +13,7 @@ enum DeleteGroupsHandler {
         var seen: Set<String> = []
         let names = request.groupsNames.filter { seen.insert($0).inserted }
         GroupResponseCollector<Result>.collect(names.count, call) { index in
-            result(names[index], .invalidRequest)
+            Result(refusing: names[index], .invalidRequest)
         } request: { index, add in
             delete(names[index], call, then: add)
         } done: { results in
@@ -26,23 +26,16 @@ enum DeleteGroupsHandler {
             core.deleteGroup(groupId, token, moment)
         } then: { outcome in
             switch outcome {
-            case .success(.finished(let code)): add(result(groupId, code))
+            case .success(.finished(let code)): add(Result(refusing: groupId, code))
             case .success(.needsDeletionOfStates(let partitions)):
-                guard !isLastTry else { return add(result(groupId, .nonEmptyGroup)) }
+                guard !isLastTry else { return add(Result(refusing: groupId, .nonEmptyGroup)) }
                 call.waitsForOthers()
                 call.shard.shares.starts.delete(partitions, of: groupId) { codes in
-                    if let code = codes.values.first(where: \.isError) { return add(result(groupId, code)) }
+                    if let code = codes.values.first(where: \.isError) { return add(Result(refusing: groupId, code)) }
                     delete(groupId, call, isLastTry: true, then: add)
                 }
-            case .failure(let error): add(result(groupId, error.code))
+            case .failure(let error): add(Result(refusing: groupId, error.code))
             }
-        }
-    }
-
-    private static func result(_ groupId: String, _ code: ErrorCode) -> Result {
-        Result {
-            $0.groupId = groupId
-            $0.errorCode = code
         }
     }
 }

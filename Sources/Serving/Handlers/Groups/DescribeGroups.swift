@@ -24,7 +24,7 @@ enum DescribeGroupsHandler {
         let operations = request.includeAuthorizedOperations ? AuthorizedOperations.group : Int32.min
         let client = call.groupClient()
         GroupResponseCollector<Described>.collect(request.groups.count, call) { index in
-            failed(request.groups[index], .invalidRequest)
+            Described(refusing: request.groups[index], .invalidRequest)
         } request: { index, add in
             let groupId = request.groups[index]
             call.askCoordinator(of: groupId) { core, token, moment in
@@ -34,18 +34,11 @@ enum DescribeGroupsHandler {
                 case .success(var described):
                     if !described.errorCode.isError { described.authorizedOperations = operations }
                     add(described)
-                case .failure(let error): add(failed(groupId, error.code))
+                case .failure(let error): add(Described(refusing: groupId, error.code))
                 }
             }
         } done: { groups in
             call.answer(DescribeGroupsResponse { $0.groups = groups })
-        }
-    }
-
-    private static func failed(_ groupId: String, _ code: ErrorCode) -> Described {
-        Described {
-            $0.groupId = groupId
-            $0.errorCode = code
         }
     }
 }

@@ -48,7 +48,7 @@ struct CommitParts {
         guard existing.partitions.count < topic.partitions.count else { return }
         missing.partitions = topic.partitions.filter { view?.image.partitions[$0.partitionIndex] == nil }
         let code: ErrorCode = usesIds && view == nil ? .unknownTopicId : .unknownTopicOrPartition
-        unknown += OffsetCommitResponse.error(OffsetCommitRequest { $0.topics = [missing] }, code).topics
+        unknown.append(.init(refusing: missing, code))
     }
 
     /// Returns the response to the whole request, with one entry for each topic. `response` is that to `known`.
@@ -77,18 +77,8 @@ enum OffsetDeleteHandler {
             var asked = topic
             asked.partitions = topic.partitions.filter { partitions[$0.partitionIndex] != nil }
             if !asked.partitions.isEmpty || topic.partitions.isEmpty { known.topics.append(asked) }
-            let missing = topic.partitions.filter { partitions[$0.partitionIndex] == nil }
-            guard !missing.isEmpty else { continue }
-            unknown.append(
-                Topic {
-                    $0.name = topic.name
-                    $0.partitions = missing.map { partition in
-                        OffsetDeleteResponse.OffsetDeleteResponsePartition {
-                            $0.partitionIndex = partition.partitionIndex
-                            $0.errorCode = .unknownTopicOrPartition
-                        }
-                    }
-                })
+            asked.partitions = topic.partitions.filter { partitions[$0.partitionIndex] == nil }
+            if !asked.partitions.isEmpty { unknown.append(Topic(refusing: asked, .unknownTopicOrPartition)) }
         }
         let asked = known
         let client = call.groupClient()

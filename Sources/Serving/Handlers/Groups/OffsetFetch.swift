@@ -59,7 +59,7 @@ enum OffsetFetchHandler {
                     topic.name = view.name
                     known.topics?.append(topic)
                 } else {
-                    unknownTopics.append(.error(topic, .unknownTopicId))
+                    unknownTopics.append(.init(refusing: topic, .unknownTopicId))
                 }
             }
         }

@@ -50,9 +50,9 @@ enum ListOffsetsHandler {
         switch (timestamp, version) {
         case (0..., _): .time(Timestamp(milliseconds: timestamp))
         case (-1, _): .end
-        // -4 is the first offset that is kept locally (KIP-405).
-        case (-2, _), (-4, 8...): .start
+        case (-2, _): .start
         case (-3, 7...): .greatestTime
+        case (-4, 8...): .localStart
         // The last offset in remote storage (KIP-1005), and the first one that waits to be copied there (KIP-1023).
         case (-5, 9...), (-6, 11...): .remote
         default: nil

@@ -2,11 +2,24 @@
 // forwarded. Requests without a line here need the right of nodes, CLUSTER_ACTION.
 
 package import Access
-package import Authorization
-import Basics
+package import Basics
 import ClusterImage
-import Controller
 package import WireProtocol
+
+/// A request that needs one right on the cluster, unless it has a `restrict` of its own.
+package protocol ClusterRequest: GuardedRequest {
+    static var right: AccessOperation { get }
+    /// Returns a response in which everything has the error `code`.
+    func errorResponse(_ code: ErrorCode) -> Response
+}
+
+extension ClusterRequest {
+    package static var right: AccessOperation { .clusterAction }
+
+    package func restrict(to access: ClientAccess, _ form: RequestForm) -> Restriction<Response> {
+        access.allows(Self.right, .cluster) ? .none : .refused(errorResponse(.clusterAuthorizationFailed))
+    }
+}
 
 extension DescribeQuorumRequest { package static var right: AccessOperation { .describe } }
 extension ListPartitionReassignmentsRequest { package static var right: AccessOperation { .describe } }
@@ -23,16 +36,23 @@ extension DeleteAclsRequest { package static var right: AccessOperation { .alter
 
 extension AlterClientQuotasRequest { package static var right: AccessOperation { .alterConfigs } }
 
-extension GuardedRequest where Self: QuorumRequestMessage {
+/// A request of one controller to another.
+package protocol VoterRequest: GuardedRequest where Response: ResponseWithErrorCode {}
+
+extension VoterRequest {
     package mutating func restrict(to access: ClientAccess, _ form: RequestForm) -> Restriction<Response> {
         access.allows(.clusterAction, .cluster) ? .none : .refused(Response(errorCode: .clusterAuthorizationFailed))
     }
 }
 
-extension VoteRequest: GuardedRequest {}
-extension BeginQuorumEpochRequest: GuardedRequest {}
-extension EndQuorumEpochRequest: GuardedRequest {}
-extension FetchSnapshotRequest: GuardedRequest {}
+extension VoteResponse: ResponseWithErrorCode {}
+extension BeginQuorumEpochResponse: ResponseWithErrorCode {}
+extension EndQuorumEpochResponse: ResponseWithErrorCode {}
+extension FetchSnapshotResponse: ResponseWithErrorCode {}
+extension VoteRequest: VoterRequest {}
+extension BeginQuorumEpochRequest: VoterRequest {}
+extension EndQuorumEpochRequest: VoterRequest {}
+extension FetchSnapshotRequest: VoterRequest {}
 
 // MARK: Topics
 
@@ -43,7 +63,12 @@ extension CreateTopicsRequest {
         if !access.allows(.create, .cluster, hasAlternative: true) {
             refused = topics.removeRefused { access.allows(.create, .topic, $0.name) }
         }
-        let refusals = CreateTopicsRequest { $0.topics = refused }.errorResponse(.topicAuthorizationFailed).topics
+        let refusals = refused.map { topic in
+            var result = Response.CreatableTopicResult(refusing: topic, .topicAuthorizationFailed)
+            // Tools show the text of Kafka.
+            result.errorMessage = "Authorization failed."
+            return result
+        }
         return .partly { response in
             for index in response.topics.indices {
                 guard !response.topics[index].errorCode.isError,
@@ -62,13 +87,23 @@ extension CreateTopicsRequest {
 extension CreatePartitionsRequest {
     package mutating func restrict(to access: ClientAccess, _ form: RequestForm) -> Restriction<Response> {
         let refused = topics.removeRefused { access.allows(.alter, .topic, $0.name) }
-        guard !refused.isEmpty else { return .none }
-        let refusals = CreatePartitionsRequest { $0.topics = refused }.errorResponse(.topicAuthorizationFailed).results
-        return .partly { $0.results += refusals }
+        return .without(refused, in: \.results) { .init(refusing: $0, .topicAuthorizationFailed, isExplained: true) }
     }
 }
 
 extension DeleteTopicsRequest {
+    /// Each topic has an entry that names it as the request does.
+    package func errorResponse(_ code: ErrorCode) -> Response {
+        let named: [(String?, Uuid)] = topicNames.map { ($0, .zero) } + topics.map { ($0.name, $0.topicId) }
+        return Response {
+            $0.responses = named.map { name, id in
+                Response.DeletableTopicResult {
+                    ($0.name, $0.topicId, $0.errorCode, $0.errorMessage) = (name, id, code, code.message)
+                }
+            }
+        }
+    }
+
     /// A topic that the client must not see has the same response whether it exists or not.
     package mutating func restrict(to access: ClientAccess, _ form: RequestForm) -> Restriction<Response> {
         guard !access.allows(.delete, .cluster, hasAlternative: true) else { return .none }
@@ -108,7 +143,7 @@ extension ClientAccess {
     }
 }
 
-extension ControllerRequest where Self: AlterConfigsRequestMessage {
+extension ClusterRequest where Self: AlterConfigsRequestMessage {
     package mutating func restrict(to access: ClientAccess, _ form: RequestForm) -> Restriction<Response> {
         let refused = resources.removeRefused { resource in
             access.allows(.alterConfigs, ConfigurationResource.guarded(resource.resourceType, resource.resourceName))
@@ -127,8 +162,13 @@ extension ControllerRequest where Self: AlterConfigsRequestMessage {
 
 // MARK: Delegation tokens
 
-extension DelegationTokenRequest {
-    /// The owner and the renewers of a token need no right; the controller knows them.
+// The owner and the renewers of a token need no right; the controller knows them.
+
+extension RenewDelegationTokenRequest {
+    package func restrict(to access: ClientAccess, _ form: RequestForm) -> Restriction<Response> { .none }
+}
+
+extension ExpireDelegationTokenRequest {
     package func restrict(to access: ClientAccess, _ form: RequestForm) -> Restriction<Response> { .none }
 }
 
@@ -137,5 +177,15 @@ extension CreateDelegationTokenRequest {
     package func restrict(to access: ClientAccess, _ form: RequestForm) -> Restriction<Response> {
         guard let owner, owner != access.principal, !access.allows(.createTokens, .user, owner.description) else { return .none }
         return .refused(errorResponse(.delegationTokenAuthorizationFailed, for: access.principal))
+    }
+
+    package func errorResponse(_ code: ErrorCode, for requester: Principal) -> Response {
+        let owner = owner ?? requester
+        return Response {
+            $0.errorCode = code
+            ($0.principalType, $0.principalName) = (owner.type, owner.name)
+            ($0.tokenRequesterPrincipalType, $0.tokenRequesterPrincipalName) = (requester.type, requester.name)
+            ($0.issueTimestampMs, $0.expiryTimestampMs, $0.maxTimestampMs) = (-1, -1, -1)
+        }
     }
 }

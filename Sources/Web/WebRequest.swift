@@ -1,9 +1,12 @@
-// A request to an issuer of tokens, by HTTP or HTTPS.
+// A request by HTTP or HTTPS, which libcurl sends.
 
 import Basics
-import Bytes
+package import Bytes
 import CCurl
-package import Environment
+
+package struct WebError: Error, CustomStringConvertible {
+    package let description: String
+}
 
 package struct WebRequest: Sendable {
     /// A longer response is refused.
@@ -11,31 +14,18 @@ package struct WebRequest: Sendable {
 
     package var address: String
     /// A file in PEM with the certificates that are trusted; nil for those of the system.
-    private var trustedFile: String?
+    package var trustedFile: String?
     package var connectTimeout: Duration = .seconds(10)
     package var timeout: Duration = .seconds(10)
     /// The form that a POST request sends; nil for a GET request.
-    var form: String?
+    package var form: String?
     /// A line of the header.
-    var header: String?
+    package var header: String?
 
-    package init(_ address: String) throws(SecurityError) {
-        guard WebRequest.isServed(address) else {
-            throw SecurityError("'\(address)' is no address of an issuer; expected http://… or https://…")
-        }
+    /// Nil unless `address` begins with http:// or https://.
+    package init?(to address: String) {
+        guard WebRequest.isServed(address) else { return nil }
         self.address = address
-    }
-
-    /// Trusts the certificates in the file at `path`, which `key` names; nil for those of the system.
-    package mutating func trust(_ path: String?, key: String, _ files: any FileSystem) throws(SecurityError) {
-        guard let path, !path.isEmpty else { return }
-        let store = try TlsStore(key: key, path: path, files)
-        guard String(decoding: store.content, as: UTF8.self).contains("-----BEGIN CERTIFICATE") else {
-            throw SecurityError(
-                "\(store.source) has no certificates in PEM, which the issuer of tokens needs; `openssl pkcs12 -in \(path) -nokeys`"
-                    + " prints those of a PKCS#12 file")
-        }
-        trustedFile = path
     }
 
     /// Other schemes would read files of this machine.
@@ -45,15 +35,15 @@ package struct WebRequest: Sendable {
     }
 
     /// Sends the request. `completion` runs on a thread of its own.
-    func send(_ completion: @escaping @Sendable (Result<ByteSlice, SecurityError>) -> Void) {
+    package func send(_ completion: @escaping @Sendable (Result<ByteSlice, WebError>) -> Void) {
         let address = address
         let box = Box { status, text in
             guard status != 0 else {
-                return completion(.failure(SecurityError("\(address): \(text.string)")))
+                return completion(.failure(WebError(description: "\(address): \(text.string)")))
             }
             guard status == 200 else {
                 let said = text.prefix(200).string
-                return completion(.failure(SecurityError("\(address) responded with the status \(status): \(said)")))
+                return completion(.failure(WebError(description: "\(address) responded with the status \(status): \(said)")))
             }
             completion(.success(text))
         }

@@ -1,0 +1,12 @@
+// Whose a delegation token is to be.
+
+package import Basics
+package import WireProtocol
+
+extension CreateDelegationTokenRequest {
+    /// Who shall own the token; nil for the client itself.
+    package var owner: Principal? {
+        guard let name = ownerPrincipalName, !name.isEmpty else { return nil }
+        return Principal(type: ownerPrincipalType ?? "", name: name)
+    }
+}

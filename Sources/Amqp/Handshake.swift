@@ -1,0 +1,110 @@
+// The beginning of a connection: the protocol header, the login, the limits, and the virtual host.
+
+import Basics
+import Bytes
+
+struct Handshake {
+    /// The longest frame until the limits are agreed, and the lowest limit.
+    static let frameMin = 8192
+    private static let offer = (channels: UInt16(2047), frame: UInt32(131_072), heartbeat: UInt16(60))
+    private static let capabilities: [Name] = [
+        "publisher_confirms", "exchange_exchange_bindings", "basic.nack", "consumer_cancel_notify", "connection.blocked",
+        "consumer_priorities", "authentication_failure_close", "per_consumer_qos", "direct_reply_to",
+    ]
+
+    private enum Awaited {
+        case login, limits, virtualHost, nothing
+    }
+
+    private var awaited = Awaited.login
+    /// Why guest may not log in on this connection; nil if it may.
+    private let guestRejection: String?
+    private(set) var terms = ClientTerms(frameMax: Handshake.frameMin)
+    private(set) var heartbeat = Duration.zero
+    private(set) var software: ClientSoftware?
+    /// Whether the client understands connection.close now. Others only see their connection end.
+    private(set) var takesErrors = false
+    /// What only the log says of a refused login.
+    private(set) var loginProblem: String?
+
+    init(guestRejection: String?) { self.guestRejection = guestRejection }
+
+    var isComplete: Bool { awaited == .nothing }
+
+    /// The response to the protocol header.
+    static func start(cluster: String) -> ByteSlice {
+        Frame.method(MethodId(10, 10), on: 0) {
+            $0.write([0, 9])
+            $0.write(table: [
+                "product": .text("Martlet"), "version": .text(programVersion), "platform": .text("Swift"),
+                "cluster_name": .text(cluster),
+                "capabilities": .table(FieldTable(capabilities.map { FieldTable.Field(name: $0, value: .bool(true)) })),
+            ])
+            $0.write(long: Array("PLAIN AMQPLAIN ANONYMOUS".utf8))
+            $0.write(long: Array("en_US".utf8))
+        }
+    }
+
+    /// Returns the response, if the method has one.
+    mutating func handle(_ command: Command) throws(AmqpError) -> ByteSlice? {
+        switch (awaited, command.method.kind, command.channel) {
+        case (.login, .startOk(let properties, let mechanism, let response), 0):
+            try logIn(properties, mechanism, response)
+            (awaited, takesErrors) = (.limits, false)
+            return Frame.method(MethodId(10, 30), on: 0) {
+                $0.writeInteger(Handshake.offer.channels)
+                $0.writeInteger(Handshake.offer.frame)
+                $0.writeInteger(Handshake.offer.heartbeat)
+            }
+        case (.limits, .tuneOk(let channels, let frame, let seconds), 0):
+            guard (1...Handshake.offer.channels).contains(channels),
+                (Handshake.frameMin...Int(Handshake.offer.frame)).contains(Int(frame))
+            else {
+                throw AmqpError(
+                    .notAllowed,
+                    "the client asks for channel_max \(channels) and frame_max \(frame); expected 1 to \(Handshake.offer.channels), and"
+                        + " \(Handshake.frameMin) to \(Handshake.offer.frame)")
+            }
+            (terms.channelsMax, terms.frameMax, heartbeat) = (Int(channels), Int(frame), .seconds(Int(seconds)))
+            (awaited, takesErrors) = (.virtualHost, true)
+            return nil
+        case (.virtualHost, .open(let name), 0):
+            guard name == "/" else { throw AmqpError(.notAllowed, "vhost \(name) not found").at(command.method.id) }
+            awaited = .nothing
+            return Frame.method(command.method.responseId, on: 0) { $0.write(name: "") }
+        default: throw AmqpError(.commandInvalid, "unexpected method before the connection is open").at(command.method.id)
+        }
+    }
+
+    private mutating func logIn(_ properties: FieldTable, _ mechanism: Name, _ response: [UInt8]) throws(AmqpError) {
+        func has(_ capability: Name) -> Bool {
+            if case .table(let table) = properties["capabilities"] { table[capability] == .bool(true) } else { false }
+        }
+        (terms.takesCancels, terms.takesBlocks) = (has("consumer_cancel_notify"), has("connection.blocked"))
+        takesErrors = has("authentication_failure_close")
+        let said = (["connection_name", "product", "version"] as [Name]).map { properties[$0]?.name?.description ?? "" }
+        software = ClientSoftware(clientId: said[0], name: said[1], version: said[2])
+        let account = Handshake.account(mechanism, response)
+        loginProblem =
+            account?.user == "guest" && account?.password == "guest" ? guestRejection : "only guest with the password guest logs in"
+        guard loginProblem == nil else {
+            throw AmqpError(
+                .accessRefused, "Login was refused using authentication mechanism \(mechanism). For details see the broker logfile."
+            )
+        }
+        terms.user = "guest"
+    }
+
+    private static func account(_ mechanism: Name, _ response: [UInt8]) -> (user: Name?, password: Name?)? {
+        switch mechanism {
+        case "PLAIN":
+            let parts = response.split(separator: 0, omittingEmptySubsequences: false)
+            return parts.count == 3 ? (Name(parts[1]), Name(parts[2])) : nil
+        case "AMQPLAIN":
+            var reader = FieldReader(ByteSlice(response))
+            return (try? reader.fields()).map { ($0["LOGIN"]?.name, $0["PASSWORD"]?.name) }
+        case "ANONYMOUS": return ("guest", "guest")
+        default: return nil
+        }
+    }
+}

@@ -1,0 +1,211 @@
+// The methods that clients send.
+
+package import Bytes
+
+struct ExchangeDeclaration: Sendable {
+    var name: Name
+    var type: Name
+    var isPassive = false
+    var isDurable = true
+    var isAutoDelete = false
+    var isInternal = false
+    var arguments: FieldTable = [:]
+}
+
+struct QueueDeclaration: Sendable {
+    var name: Name
+    var isPassive: Bool
+    var isDurable: Bool
+    var isExclusive: Bool
+    var isAutoDelete: Bool
+    var arguments: FieldTable
+}
+
+/// A queue or an exchange that gets what `source` routes.
+struct BindingDeclaration: Sendable {
+    var destination: Destination
+    var source: Name
+    var key: Name
+    var arguments: FieldTable
+}
+
+struct Subscription: Sendable {
+    var queue: Name
+    var tag: Name
+    var needsAcknowledgements: Bool
+    var isExclusive: Bool
+    var arguments: FieldTable
+}
+
+struct Publication: Sendable {
+    var exchange: Name
+    var key: Name
+    var isMandatory: Bool
+    var isImmediate: Bool
+}
+
+/// What becomes of deliveries.
+struct Acknowledgement: Sendable {
+    enum Outcome: Sendable {
+        case done
+        case requeued
+        case rejected
+    }
+
+    var tag: UInt64
+    /// It is for all deliveries up to `tag`, and with the tag 0 for all.
+    var isMultiple: Bool
+    var outcome: Outcome
+}
+
+package struct ClientMethod: Sendable {
+    enum Kind: Sendable {
+        case startOk(properties: FieldTable, mechanism: Name, response: [UInt8])
+        case tuneOk(channelsMax: UInt16, frameMax: UInt32, heartbeatSeconds: UInt16)
+        case open(virtualHost: Name)
+        case close, closeOk, updateSecret
+        case openChannel, closeChannel, closeChannelOk
+        case flow(isActive: Bool)
+        case declareExchange(ExchangeDeclaration)
+        case deleteExchange(Name, ifUnused: Bool)
+        case declareQueue(QueueDeclaration)
+        case purge(Name)
+        case deleteQueue(Name, ifUnused: Bool, ifEmpty: Bool)
+        case bind(BindingDeclaration)
+        case unbind(BindingDeclaration)
+        case qos(size: UInt32, count: UInt16, isGlobal: Bool)
+        case consume(Subscription)
+        case cancel(tag: Name)
+        case publish(Publication)
+        case get(Name, needsAcknowledgement: Bool)
+        case acknowledge(Acknowledgement)
+        case recover(requeues: Bool)
+        case selectConfirms, selectTransactions, commit, rollback
+        /// The response to something that the broker has sent and does not wait for.
+        case ignored
+    }
+
+    let id: MethodId
+    private(set) var kind = Kind.ignored
+    /// False if the client has set no-wait.
+    private(set) var wantsResponse = true
+
+    /// Reads the payload of a method frame.
+    package init(_ payload: ByteSlice) throws(AmqpError) {
+        var reader = FieldReader(payload)
+        id = MethodId(try reader.integer(), try reader.integer())
+        do throws(AmqpError) {
+            let kind: Kind? =
+                switch id.classId {
+                case 10, 20: try connectionMethod(&reader)
+                case 40, 50: try definitionMethod(&reader)
+                default: try messageMethod(&reader)
+                }
+            guard let kind else { throw AmqpError(.commandInvalid, "unimplemented method") }
+            self.kind = kind
+        } catch {
+            throw error.at(id)
+        }
+    }
+
+    private func connectionMethod(_ reader: inout FieldReader) throws(AmqpError) -> Kind? {
+        switch (id.classId, id.methodId) {
+        case (10, 11): .startOk(properties: try reader.table(), mechanism: try reader.name(), response: try reader.longText().array)
+        case (10, 31):
+            .tuneOk(channelsMax: try reader.integer(), frameMax: try reader.integer(), heartbeatSeconds: try reader.integer())
+        case (10, 40): .open(virtualHost: try reader.name())
+        case (10, 50): .close
+        case (10, 51): .closeOk
+        case (10, 70): .updateSecret
+        case (20, 10): .openChannel
+        case (20, 20): .flow(isActive: try reader.bits()[0])
+        case (20, 21): .ignored
+        case (20, 40): .closeChannel
+        case (20, 41): .closeChannelOk
+        default: nil
+        }
+    }
+
+    private mutating func definitionMethod(_ reader: inout FieldReader) throws(AmqpError) -> Kind? {
+        _ = try reader.integer(UInt16.self)
+        let name = try reader.name()
+        switch (id.classId, id.methodId) {
+        case (40, 10):
+            let (type, bits) = (try reader.name(), try bits(&reader, noWaitAt: 4))
+            return .declareExchange(
+                ExchangeDeclaration(
+                    name: name, type: type, isPassive: bits[0], isDurable: bits[1], isAutoDelete: bits[2], isInternal: bits[3],
+                    arguments: try reader.table()))
+        case (40, 20): return .deleteExchange(name, ifUnused: try bits(&reader, noWaitAt: 1)[0])
+        case (40, 30), (40, 40), (50, 20), (50, 50):
+            let (source, key) = (try reader.name(), try reader.name())
+            if id.methodId != 50 { _ = try bits(&reader, noWaitAt: 0) }
+            let binding = BindingDeclaration(
+                destination: id.classId == 40 ? .exchange(name) : .queue(name), source: source, key: key,
+                arguments: try reader.table())
+            return id.methodId < 40 ? .bind(binding) : .unbind(binding)
+        case (50, 10):
+            let bits = try bits(&reader, noWaitAt: 4)
+            return .declareQueue(
+                QueueDeclaration(
+                    name: name, isPassive: bits[0], isDurable: bits[1], isExclusive: bits[2], isAutoDelete: bits[3],
+                    arguments: try reader.table()))
+        case (50, 30):
+            _ = try bits(&reader, noWaitAt: 0)
+            return .purge(name)
+        case (50, 40):
+            let bits = try bits(&reader, noWaitAt: 2)
+            return .deleteQueue(name, ifUnused: bits[0], ifEmpty: bits[1])
+        default: return nil
+        }
+    }
+
+    private mutating func messageMethod(_ reader: inout FieldReader) throws(AmqpError) -> Kind? {
+        if id.classId == 60, [20, 40, 70].contains(id.methodId) { _ = try reader.integer(UInt16.self) }
+        switch (id.classId, id.methodId) {
+        case (60, 10): return .qos(size: try reader.integer(), count: try reader.integer(), isGlobal: try reader.bits()[0])
+        case (60, 20):
+            let (queue, tag, bits) = (try reader.name(), try reader.name(), try bits(&reader, noWaitAt: 3))
+            return .consume(
+                Subscription(
+                    queue: queue, tag: tag, needsAcknowledgements: !bits[1], isExclusive: bits[2], arguments: try reader.table()))
+        case (60, 30):
+            let tag = try reader.name()
+            _ = try bits(&reader, noWaitAt: 0)
+            return .cancel(tag: tag)
+        case (60, 31): return .ignored
+        case (60, 40):
+            let (exchange, key, bits) = (try reader.name(), try reader.name(), try reader.bits())
+            return .publish(Publication(exchange: exchange, key: key, isMandatory: bits[0], isImmediate: bits[1]))
+        case (60, 70): return .get(try reader.name(), needsAcknowledgement: !(try reader.bits()[0]))
+        case (60, 80):
+            return .acknowledge(Acknowledgement(tag: try reader.integer(), isMultiple: try reader.bits()[0], outcome: .done))
+        case (60, 90):
+            return .acknowledge(
+                Acknowledgement(tag: try reader.integer(), isMultiple: false, outcome: try reader.bits()[0] ? .requeued : .rejected)
+            )
+        case (60, 100), (60, 110):
+            wantsResponse = id.methodId == 110
+            return .recover(requeues: try reader.bits()[0])
+        case (60, 120):
+            let (tag, bits) = (try reader.integer(UInt64.self), try reader.bits())
+            return .acknowledge(Acknowledgement(tag: tag, isMultiple: bits[0], outcome: bits[1] ? .requeued : .rejected))
+        case (85, 10):
+            _ = try bits(&reader, noWaitAt: 0)
+            return .selectConfirms
+        case (90, 10): return .selectTransactions
+        case (90, 20): return .commit
+        case (90, 30): return .rollback
+        default: return nil
+        }
+    }
+
+    private mutating func bits(_ reader: inout FieldReader, noWaitAt index: Int) throws(AmqpError) -> [Bool] {
+        let bits = try reader.bits()
+        wantsResponse = !bits[index]
+        return bits
+    }
+
+    /// The method that responds to this one.
+    var responseId: MethodId { MethodId(id.classId, id == MethodId(40, 40) ? 51 : id.methodId + 1) }
+}

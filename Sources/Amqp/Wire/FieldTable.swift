@@ -1,0 +1,243 @@
+// Names, and the tables that arguments, headers and the properties of peers are. The letters of the types are RabbitMQ's, which differ from
+// those of the specification.
+
+package import Bytes
+
+/// A short string: at most 255 bytes. Two are equal if their bytes are, which is not so for Swift's strings.
+package struct Name: Hashable, Sendable, ExpressibleByStringLiteral, CustomStringConvertible {
+    package let bytes: [UInt8]
+
+    package init(_ bytes: some Sequence<UInt8>) { self.bytes = Array(bytes.prefix(255)) }
+    package init(stringLiteral text: String) { self.init(text.utf8) }
+
+    package var description: String { String(decoding: bytes, as: UTF8.self) }
+    var isEmpty: Bool { bytes.isEmpty }
+
+    func hasPrefix(_ prefix: String) -> Bool { bytes.starts(with: prefix.utf8) }
+}
+
+package enum FieldValue: Hashable, Sendable {
+    case bool(Bool)
+    /// `letter` says how wide it is on the wire.
+    case integer(Int64, letter: UInt8)
+    /// A value that the broker only passes on and compares: a float, a decimal number, a time, bytes.
+    case opaque([UInt8], letter: UInt8)
+    case text([UInt8])
+    case void
+    case array([FieldValue])
+    case table(FieldTable)
+
+    static func long(_ number: Int) -> FieldValue { .integer(Int64(number), letter: UInt8(ascii: "l")) }
+    static func text(_ text: String) -> FieldValue { .text(Array(text.utf8)) }
+
+    static func time(seconds: Int64) -> FieldValue {
+        .opaque((0..<8).reversed().map { UInt8(truncatingIfNeeded: seconds >> ($0 * 8)) }, letter: UInt8(ascii: "T"))
+    }
+
+    var number: Int? { if case .integer(let number, _) = self { Int(number) } else { nil } }
+    /// A text that is short enough for a name.
+    var name: Name? { if case .text(let bytes) = self, bytes.count <= 255 { Name(bytes) } else { nil } }
+
+    /// Numbers are equal whatever their widths.
+    func isEquivalent(to other: FieldValue) -> Bool { self == other || (number != nil && number == other.number) }
+
+    /// The type as RabbitMQ's messages call it.
+    var typeName: String {
+        switch self {
+        case .bool: "bool"
+        case .integer(_, let letter), .opaque(_, let letter): FieldValue.typeNames[Unicode.Scalar(letter)] ?? "binary"
+        case .text: "longstr"
+        case .void: "void"
+        case .array: "array"
+        case .table: "table"
+        }
+    }
+
+    private static let typeNames: [Unicode.Scalar: String] = [
+        "b": "byte", "B": "unsignedbyte", "s": "short", "u": "unsignedshort", "I": "signedint", "i": "unsignedint", "l": "long",
+        "f": "float", "d": "double", "D": "decimal", "T": "timestamp",
+    ]
+
+    /// The value as messages show it.
+    var shown: String {
+        switch self {
+        case .bool(let value): "\(value)"
+        case .integer(let number, _): "\(number)"
+        case .text(let bytes): Name(bytes).description
+        default: typeName
+        }
+    }
+}
+
+package struct FieldTable: Hashable, Sendable, ExpressibleByDictionaryLiteral {
+    package struct Field: Hashable, Sendable {
+        let name: Name
+        var value: FieldValue
+    }
+
+    /// In the order in which they came. Of two with one name the first counts.
+    private(set) var fields: [Field] = []
+
+    init(_ fields: [Field]) { self.fields = fields }
+    package init(dictionaryLiteral pairs: (Name, FieldValue)...) { fields = pairs.map(Field.init) }
+
+    package subscript(name: Name) -> FieldValue? {
+        get { fields.first { $0.name == name }?.value }
+        set {
+            fields.removeAll { $0.name == name }
+            if let newValue { fields.append(Field(name: name, value: newValue)) }
+        }
+    }
+
+    /// The same table whatever the order in which its fields came.
+    var sorted: FieldTable { FieldTable(fields.sorted { $0.name.bytes.lexicographicallyPrecedes($1.name.bytes) }) }
+
+    /// About what the table takes in memory.
+    var weight: Int { fields.reduce(0) { $0 + 96 + $1.name.bytes.count + $1.value.weight } }
+}
+
+extension FieldValue {
+    fileprivate var weight: Int {
+        switch self {
+        case .text(let bytes), .opaque(let bytes, _): 32 + bytes.count
+        case .array(let values): values.reduce(32) { $0 + 16 + $1.weight }
+        case .table(let table): 32 + table.weight
+        case .bool, .integer, .void: 0
+        }
+    }
+}
+
+/// Reads the fields of a frame. Whatever cannot be read is a frame error.
+package struct FieldReader {
+    /// Tables and arrays within each other.
+    private static let depthMax = 32
+
+    private var rest: ByteSlice
+    private let depth: Int
+
+    package init(_ bytes: ByteSlice, depth: Int = 0) { (rest, self.depth) = (bytes, depth) }
+
+    var isAtEnd: Bool { rest.isEmpty }
+
+    mutating func slice(_ count: Int) throws(AmqpError) -> ByteSlice {
+        guard count <= rest.count else { throw AmqpError(.frameError, "a field is longer than its frame") }
+        defer { rest = rest.dropFirst(count) }
+        return rest.prefix(count)
+    }
+
+    mutating func integer<Value: FixedWidthInteger & BitwiseCopyable>(_ type: Value.Type = Value.self) throws(AmqpError) -> Value {
+        try slice(MemoryLayout<Value>.size).load(Value.self, at: 0)
+    }
+
+    mutating func name() throws(AmqpError) -> Name { Name(try slice(Int(try integer(UInt8.self))).array) }
+
+    mutating func longText() throws(AmqpError) -> ByteSlice { try slice(Int(try integer(UInt32.self))) }
+
+    /// Up to eight bits that follow each other, the first one lowest.
+    mutating func bits() throws(AmqpError) -> [Bool] {
+        let octet: UInt8 = try integer()
+        return (0..<8).map { octet >> $0 & 1 == 1 }
+    }
+
+    package mutating func table() throws(AmqpError) -> FieldTable {
+        var inner = try nested()
+        return try inner.fields()
+    }
+
+    /// Reads a table that has no length before it.
+    mutating func fields() throws(AmqpError) -> FieldTable {
+        var fields: [FieldTable.Field] = []
+        while !isAtEnd { fields.append(FieldTable.Field(name: try name(), value: try value())) }
+        return FieldTable(fields)
+    }
+
+    private mutating func nested() throws(AmqpError) -> FieldReader {
+        guard depth < FieldReader.depthMax else {
+            throw AmqpError(.frameError, "tables and arrays lie more than \(FieldReader.depthMax) deep within each other")
+        }
+        return FieldReader(try longText(), depth: depth + 1)
+    }
+
+    private mutating func value() throws(AmqpError) -> FieldValue {
+        let letter: UInt8 = try integer()
+        switch Unicode.Scalar(letter) {
+        case "t": return .bool(try integer(UInt8.self) != 0)
+        case "b": return .integer(Int64(try integer(Int8.self)), letter: letter)
+        case "B": return .integer(Int64(try integer(UInt8.self)), letter: letter)
+        case "s": return .integer(Int64(try integer(Int16.self)), letter: letter)
+        case "u": return .integer(Int64(try integer(UInt16.self)), letter: letter)
+        case "I": return .integer(Int64(try integer(Int32.self)), letter: letter)
+        case "i": return .integer(Int64(try integer(UInt32.self)), letter: letter)
+        case "l", "L": return .integer(try integer(), letter: UInt8(ascii: "l"))
+        case "f": return .opaque(try slice(4).array, letter: letter)
+        case "D": return .opaque(try slice(5).array, letter: letter)
+        case "d", "T": return .opaque(try slice(8).array, letter: letter)
+        case "x": return .opaque(try longText().array, letter: letter)
+        case "S": return .text(try longText().array)
+        case "V": return .void
+        case "F": return .table(try table())
+        case "A":
+            var (inner, values) = (try nested(), [FieldValue]())
+            while !inner.isAtEnd { values.append(try inner.value()) }
+            return .array(values)
+        default: throw AmqpError(.frameError, "a table has a value of the unknown type \(letter)")
+        }
+    }
+}
+
+extension ByteWriter {
+    mutating func write(name: Name) {
+        writeInteger(UInt8(clamping: name.bytes.count))
+        write(name.bytes)
+    }
+
+    mutating func write(long bytes: [UInt8]) {
+        writeInteger(UInt32(clamping: bytes.count))
+        write(bytes)
+    }
+
+    mutating func write(bits: Bool...) { writeInteger(bits.reversed().reduce(UInt8(0)) { $0 << 1 | ($1 ? 1 : 0) }) }
+
+    package mutating func write(table: FieldTable) {
+        writeNested { inner in
+            for field in table.fields {
+                inner.write(name: field.name)
+                inner.write(value: field.value)
+            }
+        }
+    }
+
+    private mutating func writeNested(_ body: (inout ByteWriter) -> Void) {
+        var inner = ByteWriter(capacity: 128)
+        body(&inner)
+        writeInteger(UInt32(clamping: inner.count))
+        write(inner.finishSlice())
+    }
+
+    private mutating func write(value: FieldValue) {
+        switch value {
+        case .bool(let value): write([UInt8(ascii: "t"), value ? 1 : 0])
+        case .integer(let number, let letter):
+            writeInteger(letter)
+            switch Unicode.Scalar(letter) {
+            case "b", "B": writeInteger(UInt8(truncatingIfNeeded: number))
+            case "s", "u": writeInteger(UInt16(truncatingIfNeeded: number))
+            case "I", "i": writeInteger(UInt32(truncatingIfNeeded: number))
+            default: writeInteger(number)
+            }
+        case .opaque(let bytes, let letter):
+            writeInteger(letter)
+            if letter == UInt8(ascii: "x") { write(long: bytes) } else { write(bytes) }
+        case .text(let bytes):
+            writeInteger(UInt8(ascii: "S"))
+            write(long: bytes)
+        case .void: writeInteger(UInt8(ascii: "V"))
+        case .array(let values):
+            writeInteger(UInt8(ascii: "A"))
+            writeNested { inner in for value in values { inner.write(value: value) } }
+        case .table(let table):
+            writeInteger(UInt8(ascii: "F"))
+            write(table: table)
+        }
+    }
+}

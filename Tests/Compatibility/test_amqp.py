@@ -1,0 +1,408 @@
+"""Clients of RabbitMQ on the AMQP listener: pika, kombu, Celery, and a socket for what no library sends."""
+import re
+import socket
+import struct
+import subprocess
+import sys
+
+import kombu
+import pika
+import pytest
+from pika.exceptions import ChannelClosedByBroker, ConnectionClosedByBroker, NackError, ProbableAuthenticationError, UnroutableError
+
+from conftest import BINARY, free_port, until
+
+pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
+
+HEADER = b"AMQP\0\0\x09\x01"
+
+
+@pytest.fixture
+def make_amqp(make_broker):
+    def make(*settings):
+        port = free_port()
+        broker = make_broker(f"martlet.amqp.listeners=AMQP://127.0.0.1:{port}", *settings)
+        until(lambda: "AMQP queues are in the memory" in broker.log.read_text(), 30)
+        broker.amqp_port, broker.url = port, f"amqp://guest:guest@127.0.0.1:{port}//"
+        return broker
+    return make
+
+
+@pytest.fixture
+def amqp(make_amqp):
+    return make_amqp()
+
+
+def connect(broker, **parameters):
+    return pika.BlockingConnection(pika.ConnectionParameters("127.0.0.1", broker.amqp_port, **parameters))
+
+
+@pytest.fixture
+def channel(amqp):
+    return connect(amqp).channel()
+
+
+def declare(channel, name="", **arguments):
+    arguments = {f"x-{key}".replace("_", "-"): value for key, value in arguments.items()}
+    return channel.queue_declare(name, arguments=arguments).method.queue
+
+
+def count(channel, queue):
+    return channel.queue_declare(queue, passive=True).method.message_count
+
+
+def drain(channel, queue):
+    return [body.decode() for _, _, body in iter(lambda: channel.basic_get(queue, auto_ack=True), (None, None, None))]
+
+
+def publish(channel, queue, *bodies, **properties):
+    for body in bodies:
+        channel.basic_publish("", queue, body, pika.BasicProperties(**properties))
+
+
+def pump(connection, condition):
+    """Handles what the broker sends until `condition` holds."""
+    return until(lambda: connection.process_data_events(0.01) or condition(), 60)
+
+
+def consume(channel, queue, **options):
+    got = []
+    channel.basic_consume(queue, lambda _, method, __, body: got.append((method, body.decode())), **options)
+    return got
+
+
+def method(channel, class_id, method_id, fields=b""):
+    payload = struct.pack(">HH", class_id, method_id) + fields
+    return struct.pack(">BHI", 1, channel, len(payload)) + payload + b"\xce"
+
+
+def opened(broker, heartbeat=0):
+    """A socket with an open connection and channel 1."""
+    link = socket.create_connection(("127.0.0.1", broker.amqp_port), timeout=60)
+    link.sendall(HEADER + method(0, 10, 11, b"\0\0\0\0\x05PLAIN\0\0\0\x0c\0guest\0guest\0")
+                 + method(0, 10, 31, struct.pack(">HIH", 10, 131072, heartbeat))
+                 + method(0, 10, 40, b"\x01/\0\0") + method(1, 20, 10, b"\0"))
+    return link
+
+
+def rest(link):
+    return b"".join(iter(lambda: link.recv(1 << 16), b""))
+
+
+# Connections
+
+def test_there_is_no_listener_unless_it_is_asked_for(broker):
+    until(lambda: "started" in broker.log.read_text())
+    assert "AMQP" not in broker.log.read_text()
+
+
+@pytest.mark.parametrize("value, words", [("AMQPS://:5671", "no TLS for AMQP"), ("5672", "such as AMQP://127.0.0.1:5672")])
+def test_a_wrong_listener_is_explained(tmp_path, value, words):
+    done = subprocess.run([BINARY, "broker", "--set", f"log.dirs={tmp_path}", "--set", f"martlet.amqp.listeners={value}"],
+                          capture_output=True, text=True, timeout=60)
+    assert done.returncode != 0 and words in done.stderr
+
+
+def test_only_guest_logs_in_and_not_at_a_node_with_an_authorizer(make_amqp):
+    amqp = make_amqp()
+    with pytest.raises(ProbableAuthenticationError, match="ACCESS_REFUSED"):
+        connect(amqp, credentials=pika.PlainCredentials("guest", "other"))
+    with pytest.raises(pika.exceptions.AMQPConnectionError, match="vhost other not found"):
+        connect(amqp, virtual_host="other")
+    amqp.stop()
+    amqp.log.unlink()
+    guarded = make_amqp("authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+                        "super.users=User:ANONYMOUS")
+    with pytest.raises(ProbableAuthenticationError):
+        connect(guarded)
+    assert "guest cannot log in at a node with an authorizer" in guarded.log.read_text()
+
+
+def test_another_protocol_gets_the_header_of_this_one(amqp):
+    link = socket.create_connection(("127.0.0.1", amqp.amqp_port), timeout=60)
+    link.sendall(b"GET / HT")
+    assert rest(link) == HEADER
+
+
+@pytest.mark.parametrize("frames, text", [
+    (method(1, 20, 10, b"\0"), "CHANNEL_ERROR - second 'channel.open' seen"),
+    (method(2, 60, 80, bytes(9)), "CHANNEL_ERROR - expected 'channel.open'"),
+    (method(1, 50, 10, b"\0\0\x09a"), "FRAME_ERROR - a field is longer than its frame"),
+    (method(1, 77, 1), "COMMAND_INVALID - unimplemented method"),
+    (b"\x01\0\x01\xff\xff\xff\xff", "FRAME_ERROR - a frame has 4294967303 bytes"),
+    (b"\x03\0\x01\0\0\0\x01x\xce", "UNEXPECTED_FRAME - expected method frame"),
+], ids=["open-twice", "not-open", "short", "unknown", "long", "body"])
+def test_a_wrong_frame_ends_its_connection_alone(amqp, channel, frames, text):
+    link = opened(amqp)
+    link.sendall(frames)
+    assert text.encode() in rest(link)
+    assert count(channel, declare(channel)) == 0
+
+
+def test_a_silent_client_gets_heartbeats_and_is_closed(amqp):
+    assert b"\x08\0\0\0\0\0\0\xce" in rest(opened(amqp, heartbeat=1))
+    assert "has sent no heartbeats" in amqp.log.read_text()
+
+
+def test_connections_count_and_end_as_those_of_kafka_do(make_amqp):
+    amqp = make_amqp("max.connections.per.ip=4")
+    connection, metrics = connect(amqp), [BINARY, "cluster", "metrics", "listener_connections", "-b", amqp.address]
+    assert re.search(r'listener="AMQP"\S* +1\n', subprocess.check_output(metrics, text=True))
+    links = [opened(amqp) for _ in range(4)]
+    until(lambda: "closed a new connection beyond max.connections.per.ip" in amqp.log.read_text())
+    amqp.stop()
+    with pytest.raises(ConnectionClosedByBroker, match="CONNECTION_FORCED"):
+        pump(connection, lambda: False)
+    for link in links:
+        link.close()
+
+
+# Queues and exchanges
+
+@pytest.mark.parametrize("act, code, text", [
+    (lambda c: c.basic_get("none"), 404, "no queue 'none' in vhost '/'"),
+    (lambda c: c.queue_declare("q", durable=True), 406, "inequivalent arg 'durable' for queue 'q'"),
+    (lambda c: declare(c, "q", message_ttl=5), 406, "received the value '5' of type 'signedint' but current is none"),
+    (lambda c: declare(c, "r", expires=0), 406, "invalid arg 'x-expires'"),
+    (lambda c: c.queue_declare("amq.q"), 403, "reserved prefix"),
+    (lambda c: c.exchange_declare("x", "other"), 406, "unknown exchange type 'other'"),
+    (lambda c: c.queue_bind("q", ""), 403, "default exchange"),
+    (lambda c: c.basic_ack(7), 406, "unknown delivery tag 7"),
+    (lambda c: c.basic_publish("none", "", "a"), 404, "no exchange 'none'"),
+    (lambda c: publish(c, "q", "a", user_id="other"), 406, "user_id property set to 'other'"),
+    (lambda c: publish(c, "q", bytes((16 << 20) + 1)), 406, "larger than configured max size 16777216"),
+])
+def test_an_error_ends_its_channel_alone(channel, act, code, text):
+    declare(channel, "q")
+    with pytest.raises(ChannelClosedByBroker, match=re.escape(text)) as closed:
+        act(channel)
+        count(channel, "q")
+    assert closed.value.reply_code == code
+    assert count(channel.connection.channel(), "q") == 0
+
+
+def test_each_kind_of_exchange_routes_as_it_should(channel):
+    bindings = {"direct": ("amq.direct", "a.b", None), "fanout": ("amq.fanout", "other", None),
+                "topic": ("amq.topic", "*.#.b", None),
+                "all": ("amq.match", "", {"n": 1, "s": "x"}), "any": ("amq.match", "", {"x-match": "any", "n": 1, "s": "x"})}
+    for queue, (exchange, key, arguments) in bindings.items():
+        channel.queue_bind(declare(channel, queue), exchange, key, arguments)
+    channel.exchange_declare("all", "fanout")
+    for exchange in {exchange for exchange, _, _ in bindings.values()}:
+        channel.exchange_bind(exchange, "all")
+    # A ring.
+    channel.exchange_bind("all", "amq.fanout")
+    for key, headers in [("a.b", {"n": 1, "s": "x"}), ("a.c.b", {"n": 1}), ("b", {"n": "1"})]:
+        channel.basic_publish("all", key, key, pika.BasicProperties(headers=headers))
+    assert {queue: drain(channel, queue) for queue in bindings} == {
+        "direct": ["a.b"], "fanout": ["a.b", "a.c.b", "b"], "topic": ["a.b", "a.c.b"], "all": ["a.b"], "any": ["a.b", "a.c.b"]}
+
+
+def test_what_is_routed_nowhere_goes_to_the_alternate_exchange_or_comes_back(channel):
+    channel.confirm_delivery()
+    channel.exchange_declare("x", arguments={"alternate-exchange": "amq.fanout"})
+    with pytest.raises(UnroutableError):
+        channel.basic_publish("x", "k", "returned", mandatory=True)
+    channel.queue_bind(declare(channel, "rest"), "amq.fanout")
+    channel.basic_publish("x", "k", "kept", mandatory=True)
+    assert drain(channel, "rest") == ["kept"]
+
+
+def test_exclusive_and_auto_delete_queues_end_with_their_users(amqp, channel):
+    owner = connect(amqp)
+    own = owner.channel()
+    own.queue_declare("own", exclusive=True)
+    own.queue_declare("auto", auto_delete=True)
+    consume(own, "auto")
+    with pytest.raises(ChannelClosedByBroker, match="RESOURCE_LOCKED"):
+        count(channel, "own")
+    owner.close()
+    for queue in ["own", "auto"]:
+        with pytest.raises(ChannelClosedByBroker, match="NOT_FOUND"):
+            count(channel.connection.channel(), queue)
+
+
+# Messages
+
+def test_a_message_comes_out_as_it_went_in(amqp):
+    channel, body = connect(amqp, frame_max=8192).channel(), bytes(range(256)) * 20_000
+    sent = pika.BasicProperties(content_type="a/b", headers={"list": [1, "é", None], "table": {"t": True}},
+                                delivery_mode=2, priority=200,
+                                correlation_id="c", timestamp=1 << 40)
+    channel.basic_publish("", declare(channel, "q"), body, sent)
+    _, properties, got = channel.basic_get("q")
+    assert got == body and vars(properties) == vars(sent)
+
+
+def test_consumers_take_turns_within_their_prefetch_and_get_what_another_has_held(amqp, channel):
+    other = connect(amqp).channel()
+    for each in [channel, other]:
+        each.basic_qos(prefetch_count=2)
+    first, second = consume(channel, declare(channel, "q")), consume(other, "q")
+    publish(channel, "q", *"abcde")
+    pump(channel.connection, lambda: len(first) == 2)
+    pump(other.connection, lambda: len(second) == 2)
+    assert [body for _, body in first + second] == list("acbd") and count(channel, "q") == 1
+    other.connection.close()
+    channel.basic_ack(2, multiple=True)
+    pump(channel.connection, lambda: len(first) == 4)
+    assert [(body, method.redelivered) for method, body in first[2:]] == [("b", True), ("d", True)]
+
+
+def test_priorities_and_lengths(channel):
+    declare(channel, "ranked", max_priority=5)
+    for body, priority in [("low", None), ("high", 9), ("middle", 2), ("top", 5)]:
+        publish(channel, "ranked", body, priority=priority)
+    assert drain(channel, "ranked") == ["high", "top", "middle", "low"]
+    channel.confirm_delivery()
+    publish(channel, declare(channel, "short", max_length=2), *"abc")
+    assert drain(channel, "short") == ["b", "c"]
+    with pytest.raises(NackError):
+        publish(channel, declare(channel, "strict", max_length=2, overflow="reject-publish"), *"abc")
+    assert drain(channel, "strict") == ["a", "b"]
+
+
+def test_a_rejected_message_waits_in_another_queue_and_comes_again(channel):
+    declare(channel, "work", dead_letter_exchange="", dead_letter_routing_key="wait")
+    declare(channel, "wait", dead_letter_exchange="", dead_letter_routing_key="work", message_ttl=20)
+    publish(channel, "work", "job")
+    for _ in range(3):
+        method, properties, _ = until(lambda: (got := channel.basic_get("work"))[0] and got)
+        channel.basic_reject(method.delivery_tag, requeue=False)
+    deaths = [(death["queue"], death["reason"], death["count"]) for death in properties.headers["x-death"]]
+    assert deaths == [("wait", "expired", 2), ("work", "rejected", 2)]
+
+
+def test_a_dead_letter_does_not_circle(channel):
+    for queue, key in [("a", "b"), ("b", "a")]:
+        declare(channel, queue, max_length=0, dead_letter_exchange="amq.direct", dead_letter_routing_key=key)
+        channel.queue_bind(queue, "amq.direct", queue)
+        channel.queue_bind(declare(channel, "seen"), "amq.direct", queue)
+    publish(channel, "a", "letter")
+    assert drain(channel, "seen") == ["letter", "letter"]
+
+
+def test_a_transaction_counts_at_its_commit(channel):
+    declare(channel, "q")
+    channel.tx_select()
+    publish(channel, "q", "dropped")
+    channel.tx_rollback()
+    publish(channel, "q", "kept")
+    assert count(channel, "q") == 0
+    channel.tx_commit()
+    assert drain(channel, "q") == ["kept"]
+
+
+def test_a_reply_comes_without_a_queue(amqp, channel):
+    replies, server = consume(channel, "amq.rabbitmq.reply-to", auto_ack=True), connect(amqp).channel()
+    publish(channel, declare(channel, "calls"), "question", reply_to="amq.rabbitmq.reply-to")
+    _, properties, _ = until(lambda: (got := server.basic_get("calls", auto_ack=True))[0] and got)
+    publish(server, properties.reply_to, "answer")
+    assert pump(channel.connection, lambda: replies)[0][1] == "answer"
+
+
+# Memory
+
+def test_publishers_wait_while_the_queues_are_full_and_lose_nothing(make_amqp):
+    amqp = make_amqp("martlet.amqp.queues.max.bytes=100000")
+    sender, channel, events = connect(amqp), connect(amqp).channel(), []
+    sender.add_on_connection_blocked_callback(lambda *_: events.append("blocked"))
+    sender.add_on_connection_unblocked_callback(lambda *_: events.append("unblocked"))
+    bodies = [f"{number:1000}" for number in range(100)]
+    publish(sender.channel(), declare(channel, "q"), *bodies)
+    pump(sender, lambda: events)
+    assert events == ["blocked"] and 50 < count(channel, "q") < 100
+    got = consume(channel, "q", auto_ack=True)
+    pump(channel.connection, lambda: len(got) == 100)
+    pump(sender, lambda: events[-1] == "unblocked")
+    assert [body for _, body in got] == bodies
+
+
+def test_a_transaction_counts_for_each_of_its_queues_and_keeps_no_publisher_waiting(make_amqp):
+    amqp = make_amqp("martlet.amqp.queues.max.bytes=100000")
+    wide, held, channel = (connect(amqp).channel() for _ in range(3))
+    for _ in range(100):
+        wide.queue_bind(declare(wide), "amq.fanout")
+    wide.tx_select()
+    with pytest.raises(ChannelClosedByBroker, match="no room for this transaction"):
+        for _ in range(20):
+            wide.basic_publish("amq.fanout", "", "")
+        wide.tx_commit()
+    held.tx_select()
+    publish(held, declare(held, "q"), bytes(95_000))
+    count(held, "q")
+    publish(channel, "q", bytes(10_000))
+    assert count(channel, "q") == 1
+    with pytest.raises(ChannelClosedByBroker, match="no room for this transaction"):
+        publish(held, "q", "more")
+        held.tx_commit()
+    publish(channel, "q", "next")
+    assert count(channel, "q") == 2
+
+
+def test_a_long_queue_keeps_no_other_channel_waiting(amqp, channel):
+    for name in "ab":
+        publish(channel, declare(channel, name), *[name * 100_000] * 400)
+    count(channel, "b")
+    link = opened(amqp)
+    link.sendall(method(2, 20, 10, b"\0") + b"".join(
+        method(number, 60, 20, b"\0\0\x01" + name + b"\0\x02\0\0\0\0") for number, name in ((1, b"a"), (2, b"b"))))
+    while b"b" * 100 not in link.recv(1 << 20):
+        pass
+    assert count(channel, "a") > 100
+
+
+def test_publishes_that_meet_many_patterns_all_arrive_in_their_order(channel):
+    declare(channel, "q")
+    for number in range(200):
+        channel.queue_bind("q", "amq.topic", f"{'*.' * 100}{number}")
+    bodies = [str(number) for number in range(200)]
+    for body in bodies:
+        channel.basic_publish("amq.topic", "w." * 100 + body, body)
+    assert drain(channel, "q") == bodies
+
+
+def test_a_huge_message_between_other_commands_leaves_room_for_the_next(make_amqp):
+    amqp = make_amqp("queued.max.request.bytes=2000000")
+    channel, link = connect(amqp).channel(), opened(amqp)
+    declare(channel, "q")
+    link.sendall(method(2, 20, 10, b"\0"))
+    header = struct.pack(">BHIHHQH", 2, 1, 14, 60, 0, 100 * 100_000, 0) + b"\xce"
+    part = struct.pack(">BHI", 3, 1, 100_000) + bytes(100_000) + b"\xce" + method(2, 60, 10, bytes(7))
+    link.sendall((method(1, 60, 40, b"\0\0\0\x01q\0") + header + part * 100) * 2)
+    until(lambda: count(channel, "q") == 2, 60)
+
+
+def test_a_consumer_that_does_not_read_leaves_the_messages_in_their_queue(amqp, channel):
+    declare(channel, "q")
+    link = opened(amqp)
+    link.sendall(method(1, 60, 20, b"\0\0\x01q\0\x02\0\0\0\0"))
+    until(lambda: channel.queue_declare("q", passive=True).method.consumer_count)
+    publish(channel, "q", *[bytes(100_000)] * 400)
+    assert count(channel, "q") > 200
+    received = 0
+    while received < 400 * 100_000:
+        received += len(link.recv(1 << 20))
+    assert count(channel, "q") == 0
+
+
+# Libraries on top
+
+def test_kombu(amqp):
+    with kombu.Connection(amqp.url, login_method="AMQPLAIN") as connection, connection.SimpleQueue("jobs") as queue:
+        queue.put({"number": 1})
+        message = queue.get(timeout=60)
+        message.ack()
+        assert message.payload == {"number": 1} and queue.qsize() == 0
+
+
+def test_a_worker_of_celery_runs_a_task_and_answers_a_ping(amqp, tmp_path):
+    (tmp_path / "tasks.py").write_text(
+        f"import celery\napp = celery.Celery(broker='{amqp.url}', backend='rpc://')\n@app.task\ndef add(a, b):\n    return a + b\n")
+    worker = subprocess.Popen([sys.executable, "-m", "celery", "-A", "tasks", "worker", "--pool=solo", "--events"], cwd=tmp_path)
+    try:
+        program = "from tasks import *\nprint(add.delay(2, 3).get(60), app.control.ping(timeout=60, limit=1))"
+        assert re.fullmatch(r"5 .*'pong'.*\n", subprocess.check_output([sys.executable, "-c", program], cwd=tmp_path, text=True))
+    finally:
+        worker.kill()
+        worker.wait()

@@ -1,0 +1,43 @@
+import Basics
+import Bytes
+import Records
+import Testing
+
+@Suite struct RecordTraitsTests {
+    /// Of a record with the timestamp 1000.
+    private func traits(key: String? = nil, _ headers: KeyValuePairs<String, String> = [:]) throws -> RecordTraits {
+        var builder = RecordBatchBuilder()
+        builder.append(
+            timestamp: Timestamp(milliseconds: 1000), key: key.map { ByteSlice($0.utf8) }, value: nil,
+            headers: headers.map { RecordHeader(key: $0, value: ByteSlice($1.utf8)) })
+        let batch = try #require(RecordBatch(try builder.finish()))
+        var reader = try RecordReader(batch, expansionLimit: .max)
+        let record = try reader.next()
+        return RecordTraits(try #require(record))
+    }
+
+    @Test func `a plain record says nothing`() throws { #expect(try traits() == RecordTraits(offset: 0)) }
+
+    @Test func `equal keys have equal digests, and the empty key is a key`() throws {
+        #expect(try traits(key: "a").key == traits(key: "a").key && traits(key: "a").key != traits(key: "b").key)
+        #expect(try traits(key: "").key != 0)
+    }
+
+    @Test(arguments: [("9", 9), ("200", 31), ("high", 4), ("-1", 4)])
+    func `the last priority counts`(text: String, priority: UInt8) throws {
+        #expect(try traits(["priority": "1", "priority": text]).priority == priority)
+    }
+
+    @Test(
+        arguments: [("30s", 31_000), ("250", 1250), ("soon", nil), ("-5", nil), ("\(Int64.max)", Int64.max)] as [(String, Int64?)])
+    func `delays and times to live count from the timestamp`(text: String, end: Int64?) throws {
+        #expect(try traits(["martlet-delay": text]).due?.milliseconds == end)
+        #expect(try traits(["martlet-ttl": text]).expiry?.milliseconds == end)
+    }
+
+    @Test(arguments: ["86400000", "1970-01-02T00:00:00Z", "1970-01-02T01:00:00+01:00"])
+    func `a time counts before a delay, and a record lives from then on`(text: String) throws {
+        let found = try traits(["martlet-delay": "1s", "martlet-deliver-at": text, "martlet-ttl": "2s"])
+        #expect(found.due?.milliseconds == 86_400_000 && found.expiry?.milliseconds == 86_402_000)
+    }
+}
