@@ -42,8 +42,12 @@ package enum ConfigCommand {
         for warning in node.warnings { Diagnostics.print("warning: \(warning)") }
         let isChangedOnly = arguments.has("--changed")
         let rows = rows(node).filter { !isChangedOnly || $0.origin != .defaultValue }
-        try TextTable.printText(
-            json ? document(rows, node.warnings) : table(rows).text(withHeadings: !arguments.has("--no-headers")))
+        try Listing(
+            rows, .both("KEY", "name") { .string($0.name) }, .both("VALUE", "value") { .optional($0.value) },
+            .both("ORIGIN", "origin") { .string($0.origin.rawValue) }, .both("SUPPORT", "support") { .string($0.support) }
+        ).print(arguments) {
+            .object([("valid", .bool(true)), ("warnings", .array(node.warnings.map(Json.string))), ("values", $0)])
+        }
         return 0
     }
 
@@ -74,23 +78,5 @@ package enum ConfigCommand {
                 name: name, value: isHidden ? "[hidden]" : node[name], origin: node.origin(of: name),
                 support: node.unknownKeys.contains(name) ? "unknown" : NodeConfiguration.support(of: name).rawValue)
         }
-    }
-
-    private static func table(_ rows: [Row]) -> TextTable {
-        var table = TextTable("KEY", "VALUE", "ORIGIN", "SUPPORT")
-        table.rows = rows.map { [$0.name, $0.value ?? "-", $0.origin.rawValue, $0.support] }
-        return table
-    }
-
-    private static func document(_ rows: [Row], _ warnings: [String]) -> String {
-        let values = rows.map { row in
-            Json.object([
-                ("name", .string(row.name)), ("value", .optional(row.value)), ("origin", .string(row.origin.rawValue)),
-                ("support", .string(row.support)),
-            ])
-        }
-        return Json.object([
-            ("valid", .bool(true)), ("warnings", .array(warnings.map(Json.string))), ("values", .array(values)),
-        ]).text + "\n"
     }
 }

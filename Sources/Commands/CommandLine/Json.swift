@@ -16,6 +16,8 @@ package indirect enum Json: Sendable {
 
     package static func optional(_ text: String?) -> Json { text.map { .string($0) } ?? .null }
 
+    package static func optional(_ number: Int64?) -> Json { number.map { .int($0) } ?? .null }
+
     package var text: String {
         var bytes: [UInt8] = []
         append(to: &bytes)

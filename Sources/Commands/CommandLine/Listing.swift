@@ -1,5 +1,7 @@
 // Rows that a command prints as a table or as JSON. One list of columns has both.
 
+import Basics
+
 struct Listing<Row> {
     struct Column {
         fileprivate var heading: String?
@@ -12,6 +14,11 @@ struct Listing<Row> {
             -> Column
         {
             Column(heading: heading, key: key, value: value, cell: cell)
+        }
+
+        /// Milliseconds for programs, and a date for people.
+        static func time(_ heading: String, _ key: String, _ time: @escaping (Row) -> Timestamp?) -> Column {
+            both(heading, key, { .optional(time($0)?.milliseconds) }, cell: { time($0).map(TimeExpression.text) ?? "-" })
         }
 
         static func json(_ key: String, _ value: @escaping (Row) -> Json) -> Column { Column(key: key, value: value) }

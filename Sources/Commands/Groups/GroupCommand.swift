@@ -105,15 +105,14 @@ package enum GroupCommand {
 
     @Sendable private static func runList(_ arguments: Arguments) throws -> Int32 {
         try arguments.requireAtMost(0)
-        let json = try arguments.wantsJson()
+        _ = try arguments.wantsJson()
         let (states, types) = (try arguments.choices("--state", of: states), try arguments.choices("--type", of: types))
         let session = try Session(arguments)
         var found: [ListedGroup] = try session.admin { $0.listGroups(states: states, types: types, completion: $1) }
         if !arguments.has("--internal") { found.removeAll(where: \.hasMarks) }
         if found.isEmpty { session.printDiagnostic("no group matches") }
         let paused = try session.pauses(of: found.map(\.id))
-        let headings = !arguments.has("--no-headers")
-        try TextTable.printText(GroupListing.list(found, paused: paused, json: json, headings: headings))
+        try GroupListing.list(found, paused: paused).print(arguments)
         return 0
     }
 

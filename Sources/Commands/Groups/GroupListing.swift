@@ -93,26 +93,14 @@ enum GroupListing {
 
     // MARK: Lists
 
-    static func list(_ groups: [ListedGroup], paused: Set<String>, json: Bool, headings: Bool) -> String {
-        guard !json else {
-            return Json.array(
-                groups.map { group in
-                    .object([
-                        ("group", .string(group.id)), ("type", .string(group.type)),
-                        ("protocol", .string(group.protocolType)), ("state", .string(group.state)),
-                        ("coordinator", .int(group.coordinator.rawValue)), ("paused", .bool(paused.contains(group.id))),
-                    ])
-                }
-            ).text + "\n"
-        }
-        var table = TextTable("GROUP", "TYPE", "PROTOCOL", "STATE", "COORDINATOR")
-        table.rows = groups.map { group in
-            [
-                group.id, dash(group.type), dash(group.protocolType),
-                dash(group.state) + (paused.contains(group.id) ? " (paused)" : ""), "\(group.coordinator)",
-            ]
-        }
-        return table.text(withHeadings: headings)
+    static func list(_ groups: [ListedGroup], paused: Set<String>) -> Listing<ListedGroup> {
+        Listing(
+            groups, .both("GROUP", "group") { .string($0.id) },
+            .both("TYPE", "type", { .string($0.type) }, cell: { dash($0.type) }),
+            .both("PROTOCOL", "protocol", { .string($0.protocolType) }, cell: { dash($0.protocolType) }),
+            .both("STATE", "state", { .string($0.state) }, cell: { dash($0.state) + (paused.contains($0.id) ? " (paused)" : "") }),
+            .both("COORDINATOR", "coordinator") { .int($0.coordinator.rawValue) }, .json("paused") { .bool(paused.contains($0.id)) }
+        )
     }
 
     static func members(

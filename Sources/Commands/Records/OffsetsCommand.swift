@@ -82,12 +82,11 @@ enum TopicOffsets {
                 partitions.flatMap { partition in specs.map { (partition, $0) } }, readsCommitted: false,
                 completion: done)
         }
-        let headings = !arguments.has("--no-headers")
         if at != nil {
-            try TextTable.printText(atTime(found, json: json, headings: headings))
+            try atTime(found).print(arguments)
         } else {
             let isCompacted = isCompacted(topic, session)
-            try TextTable.printText(overview(session, info, found, isCompacted: isCompacted, json: json, headings: headings))
+            try listing(of: topic, overview(session, info, found), isCompacted: isCompacted).print(arguments)
             if isCompacted, !json {
                 session.printDiagnostic("topic \(topic) is compacted, so it may have fewer records than COUNT")
             }
@@ -119,23 +118,12 @@ enum TopicOffsets {
         }
     }
 
-    private static func atTime(_ found: [FoundOffset], json: Bool, headings: Bool) -> String {
-        if json {
-            return Json.array(
-                found.map { item in
-                    .object([
-                        ("topic", .string(item.partition.topic)), ("partition", .int(item.partition.partition)),
-                        ("offset", item.offset == .none ? .null : .int(item.offset.rawValue)),
-                        ("timestamp", item.timestamp == .none ? .null : .int(item.timestamp.milliseconds)),
-                    ])
-                }
-            ).text + "\n"
-        }
-        var table = TextTable("PARTITION", "OFFSET", "TIMESTAMP")
-        table.rows = found.map { item in
-            ["\(item.partition.partition)", item.offset == .none ? "-" : "\(item.offset)", TimeExpression.text(item.timestamp)]
-        }
-        return table.text(withHeadings: headings)
+    private static func atTime(_ found: [FoundOffset]) -> Listing<FoundOffset> {
+        Listing(
+            found, .json("topic") { .string($0.partition.topic) }, .both("PARTITION", "partition") { .int($0.partition.partition) },
+            .both("OFFSET", "offset") { $0.offset == .none ? .null : .int($0.offset.rawValue) },
+            .json("timestamp") { $0.timestamp == .none ? .null : .int($0.timestamp.milliseconds) },
+            .table("TIMESTAMP") { TimeExpression.text($0.timestamp) })
     }
 
     /// A partition of the overview. Values that the broker does not return are nil.
@@ -150,14 +138,12 @@ enum TopicOffsets {
         var count: Int64? { begin.flatMap { begin in end.map { $0 - begin } } }
     }
 
-    private static func overview(
-        _ session: Session, _ info: TopicInfo, _ found: [FoundOffset], isCompacted: Bool, json: Bool, headings: Bool
-    ) -> String {
+    private static func overview(_ session: Session, _ info: TopicInfo, _ found: [FoundOffset]) -> [Row] {
         let timeout = session.timeout
         let sizes: [ReplicaSize] = session.call { client, done in
             Admin(client, timeout: timeout).sizes(of: [info], completion: done)
         }
-        let rows = info.partitions.map { partition in
+        return info.partitions.map { partition in
             let own = found.filter { $0.partition.partition == partition.partition && $0.error == nil }
             func item(_ spec: OffsetSpec) -> FoundOffset? { own.first { $0.spec == spec } }
             let size = sizes.first { $0.partition.partition == partition.partition }
@@ -169,33 +155,14 @@ enum TopicOffsets {
                 partition: partition.partition, begin: item(.start)?.offset, end: item(.end)?.offset, bytes: size?.bytes,
                 first: time(item(firstTimestamp)), last: time(item(.maxTimestamp)))
         }
-        return json ? document(info.name, rows, isCompacted) : table(rows).text(withHeadings: headings)
     }
 
-    private static func table(_ rows: [Row]) -> TextTable {
-        var table = TextTable("PARTITION", "BEGIN", "END", "COUNT", "SIZE", "FIRST", "LAST")
-        func text(_ value: (some CustomStringConvertible)?) -> String { value.map { "\($0)" } ?? "-" }
-        table.rows = rows.map { row in
-            [
-                "\(row.partition)", text(row.begin), text(row.end), text(row.count), text(row.bytes),
-                text(row.first.map(TimeExpression.text)), text(row.last.map(TimeExpression.text)),
-            ]
-        }
-        return table
-    }
-
-    private static func document(_ topic: String, _ rows: [Row], _ isCompacted: Bool) -> String {
-        Json.array(
-            rows.map { row in
-                .object([
-                    ("topic", .string(topic)), ("partition", .int(row.partition)),
-                    ("begin", row.begin.map { .int($0.rawValue) } ?? .null), ("end", row.end.map { .int($0.rawValue) } ?? .null),
-                    ("count", row.count.map { .int($0) } ?? .null), ("compacted", .bool(isCompacted)),
-                    ("size", row.bytes.map { .int($0) } ?? .null),
-                    ("firstTimestamp", row.first.map { .int($0.milliseconds) } ?? .null),
-                    ("lastTimestamp", row.last.map { .int($0.milliseconds) } ?? .null),
-                ])
-            }
-        ).text + "\n"
+    private static func listing(of topic: String, _ rows: [Row], isCompacted: Bool) -> Listing<Row> {
+        Listing(
+            rows, .json("topic") { _ in .string(topic) }, .both("PARTITION", "partition") { .int($0.partition) },
+            .both("BEGIN", "begin") { .optional($0.begin?.rawValue) }, .both("END", "end") { .optional($0.end?.rawValue) },
+            .both("COUNT", "count") { .optional($0.count) }, .json("compacted") { _ in .bool(isCompacted) },
+            .both("SIZE", "size") { .optional($0.bytes) }, .time("FIRST", "firstTimestamp", \.first),
+            .time("LAST", "lastTimestamp", \.last))
     }
 }

@@ -78,28 +78,20 @@ package enum DeadLetterCommand {
 
     @Sendable private static func runList(_ arguments: Arguments) throws -> Int32 {
         try arguments.requireAtMost(0)
-        let json = try arguments.wantsJson()
+        _ = try arguments.wantsJson()
         let session = try Session(arguments)
         let topics: [TopicInfo] = try session.admin { $0.listTopics(completion: $1) }
         let names = topics.filter { !$0.isInternal && !$0.error.isError }.map(\.name)
         let enabled = try session.values(of: DeadLetterTopic.enabledKey, for: names.map { .topic($0) })
-        var rows: [Json] = []
-        var table = TextTable("TOPIC", "WAITING", "REDRIVEN", "LATEST")
-        var waiting: [String] = []
-        for name in names where enabled[name] == "true" {
+        let rows = try names.filter { enabled[$0] == "true" }.map { name in
             let topic = try topic(named: name, session)
-            let latest = try latest(topic, session)
-            if topic.waitingCount > 0 { waiting.append(name) }
-            table.rows.append([
-                name, "\(topic.waitingCount)", "\(topic.redrivenCount)", latest.map { TimeExpression.text($0) } ?? "-",
-            ])
-            rows.append(
-                .object([
-                    ("topic", .string(name)), ("waiting", .int(topic.waitingCount)), ("redriven", .int(topic.redrivenCount)),
-                    ("latest", latest.map { .int($0.milliseconds) } ?? .null),
-                ]))
+            return (name: name, topic: topic, latest: try latest(topic, session))
         }
-        try TextTable.printText(json ? Json.array(rows).text + "\n" : table.text(withHeadings: !arguments.has("--no-headers")))
+        try Listing(
+            rows, .both("TOPIC", "topic") { .string($0.name) }, .both("WAITING", "waiting") { .int($0.topic.waitingCount) },
+            .both("REDRIVEN", "redriven") { .int($0.topic.redrivenCount) }, .time("LATEST", "latest") { $0.latest }
+        ).print(arguments)
+        let waiting = rows.filter { $0.topic.waitingCount > 0 }.map(\.name)
         guard !session.isQuiet else { return 0 }
         for hint in hints(session, isEmpty: rows.isEmpty, waiting, enabled) { session.printDiagnostic(hint) }
         return 0
