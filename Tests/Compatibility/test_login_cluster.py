@@ -14,7 +14,8 @@ PASSWORD = "first-secret"
 
 
 class Cluster:
-    def __init__(self, folder, certificates, issuer):  # noqa: F811
+    def __init__(self, folder, certificates, issuer, controllers):  # noqa: F811
+        self.controllers = controllers
         self.folder, self.issuer, self.trust = folder, issuer, str(certificates / "ca.pem")
         self.ports = {node: free_port() for node in (1, 2, 3)}
         self.address = ",".join(f"127.0.0.1:{port}" for port in self.ports.values())
@@ -38,7 +39,7 @@ node.id={node}
 controller.quorum.voters={voters}
 controller.listener.names=CONTROLLER
 listeners=CLIENTS://127.0.0.1:{self.ports[node]},CONTROLLER://127.0.0.1:{self.ports[node] + 1},NODES://127.0.0.1:{nodes}
-listener.security.protocol.map=CLIENTS:SASL_SSL,CONTROLLER:SASL_SSL,NODES:SASL_SSL
+listener.security.protocol.map=CLIENTS:SASL_SSL,CONTROLLER:{self.controllers},NODES:SASL_SSL
 inter.broker.listener.name=NODES
 sasl.mechanism.inter.broker.protocol=OAUTHBEARER
 sasl.mechanism.controller.protocol=OAUTHBEARER
@@ -78,10 +79,10 @@ martlet.admin.listener=
 
 
 @pytest.fixture
-def cluster(tmp_path, certificates):  # noqa: F811
+def cluster(request, tmp_path, certificates):  # noqa: F811
     issuer = Issuer(tmp_path)
     issuer.life = 20
-    cluster = Cluster(tmp_path, certificates, issuer)
+    cluster = Cluster(tmp_path, certificates, issuer, getattr(request, "param", "SASL_SSL"))
     yield cluster
     for process in cluster.processes:
         process.kill()
@@ -110,6 +111,16 @@ def test_clients_of_every_kind_log_in_at_nodes_that_log_in_at_each_other(cluster
     assert cluster.metric("martlet_login_sessions_ended_total", 'listener="NODES"') == 0
     cluster.run("cluster", "health")
     assert "robot-secret" not in cluster.logs() and "eyJ" not in cluster.logs()
+
+
+@pytest.mark.parametrize("cluster", ["PLAINTEXT"], indirect=True)
+def test_brokers_ask_each_other_for_the_lag_with_their_own_login_and_not_with_that_for_controllers(cluster):
+    cluster.run("cluster", "health", "--wait", "1m")
+    cluster.run("topic", "create", "t", "--partitions", "3", "-r", "1", "-c", "min.insync.replicas=1")
+    for partition in range(3):
+        cluster.run("produce", "t", "-p", str(partition), input="a\nb\n")
+    cluster.run("group", "reset", "g", "t", "--to", "start", "--execute")
+    until(lambda: cluster.metric("martlet_group_lag_records", 'group="g"') == 6, 60)
 
 
 def test_a_password_is_changed_while_a_client_works(cluster):
