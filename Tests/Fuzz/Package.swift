@@ -51,6 +51,7 @@ let package = Package(
         .target(name: "CCurl", linkerSettings: [.linkedLibrary("dl")]),
         room("Web", ["Bytes", "Basics", "CCurl"]),
         room("Security", ["WireProtocol", "Environment", "Bytes", "Basics", "COpenSsl", "Web"]),
+        room("AmqpWire", ["Bytes"]),
         room("Channel", ["WireProtocol", "Environment", "Bytes", "Basics"]),
         room("Access", ["WireProtocol", "Basics"]),
         room("Client", ["Access", "Channel", "Records", "WireProtocol", "Environment", "Bytes", "Basics"]),
@@ -85,7 +86,7 @@ let package = Package(
                 "Groups", "Coordination", "Controller", "ClusterImage", "Raft", "Log", "Records", "WireProtocol",
                 "Environment",
             ]),
-        fuzzer("FuzzLogins", ["Security"]),
+        fuzzer("FuzzLogins", ["Security", "AmqpWire"]),
         fuzzer("FuzzText", ["Configuration", "Client", "Patterns"]),
     ]
 )

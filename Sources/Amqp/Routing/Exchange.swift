@@ -1,10 +1,5 @@
 // An exchange with its bindings: which destinations get a message, by its keys or its headers.
 
-enum Destination: Hashable, Sendable {
-    case queue(Name)
-    case exchange(Name)
-}
-
 /// The same binding again is one.
 struct Binding: Hashable {
     let source: Name

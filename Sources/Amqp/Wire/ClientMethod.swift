@@ -21,6 +21,12 @@ struct QueueDeclaration: Sendable {
     var arguments: FieldTable
 }
 
+/// Where a binding leads.
+enum Destination: Hashable, Sendable {
+    case queue(Name)
+    case exchange(Name)
+}
+
 /// A queue or an exchange that gets what `source` routes.
 struct BindingDeclaration: Sendable {
     var destination: Destination

@@ -17,6 +17,8 @@ enum FuzzLogins {
             Entry("scram-message") { fuzzServer(.scram(.sha256), &$0) },
             Entry("scram-response") { fuzzClient(&$0) },
             Entry("jaas") { fuzzJaas($0.text()) },
+            Entry("amqp-frames") { fuzzFrames(cutAt: Int($0.byte()), $0.all()) },
+            Entry("amqp-properties") { fuzzProperties($0.all()) },
         ])
     }
 }

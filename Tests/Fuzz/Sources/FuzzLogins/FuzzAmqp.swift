@@ -1,0 +1,28 @@
+// The fuzzers of AMQP's frames, methods and properties.
+
+import AmqpWire
+import Bytes
+
+/// A stream has the same commands, and the same end, wherever it is cut.
+func fuzzFrames(cutAt cut: Int, _ bytes: [UInt8]) {
+    let whole = ByteSlice(bytes)
+    let first = whole.prefix(cut)
+    precondition(commands(in: [whole]) == commands(in: [first, whole.dropFirst(first.count)]), "a cut changes nothing")
+}
+
+private func commands(in parts: [ByteSlice]) -> (count: Int, error: AmqpError.Code?) {
+    var (frames, assembler, count) = (FrameReader(frameMax: 8192), CommandAssembler(), 0)
+    do throws(AmqpError) {
+        for var rest in parts {
+            while let frame = try frames.next(from: &rest) { if try assembler.add(frame) != nil { count += 1 } }
+        }
+    } catch {
+        return (count, error.code)
+    }
+    return (count, nil)
+}
+
+func fuzzProperties(_ bytes: [UInt8]) {
+    guard let properties = try? Properties(ByteSlice(bytes)) else { return }
+    precondition((try? Properties(properties.encoded)) == properties, "properties are written as they were read")
+}
