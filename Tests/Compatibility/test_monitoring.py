@@ -124,9 +124,9 @@ def test_prometheus_finds_every_series_of_the_dashboard_and_the_alerts(three, pr
     assert prometheus("count(count by (topic) (kafka_topic_partitions))")[0]["value"][1] == "3"
     texts = expressions()
     names = {name for text in texts for name in re.findall(r"\b(?:martlet|process)_\w+", text)}
-    # Without TLS and share groups these have no series, but the page names them.
-    page = ask(admin_port(three[0]), "/metrics")[2].decode()
-    names -= {name for name in names if re.match("martlet_(share|certificate)_", name) and f"# TYPE {name} " in page}
+    # Without TLS and share groups these have no series, so the table of metrics must name them.
+    table = "".join(file.read_text() for file in (ROOT / "Sources/Monitoring").glob("MetricTable*.swift"))
+    names -= {name for name in names if re.match("martlet_(share|certificate)_", name) and f'"{name}"' in table}
     missing = [name for name in sorted(names) if not prometheus(f"count({name})")]
     assert not missing, f"no node has {missing}"
     for text in texts:
