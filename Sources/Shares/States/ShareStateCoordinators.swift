@@ -50,9 +50,13 @@ package final class ShareStateCoordinators {
         }
         var replies = request.topics.map { [ShareStateReply](repeating: .done, count: $0.partitions.count) }
         var remaining = count
-        for (first, topic) in request.topics.enumerated() {
-            for (second, question) in topic.partitions.enumerated() {
-                let key = SharePartitionKey(groupId: request.groupId, topicId: topic.topicId, partition: question.partition)
+        // By indexes, here and for the response: generic iterators look their types up in each step.
+        let topics = request.topics
+        for first in 0..<topics.count {
+            let (topicId, questions) = (topics[first].topicId, topics[first].partitions)
+            for second in 0..<questions.count {
+                let question = questions[second]
+                let key = SharePartitionKey(groupId: request.groupId, topicId: topicId, partition: question.partition)
                 ask(question, about: key) {
                     replies[first][second] = $0
                     remaining -= 1
@@ -108,11 +112,14 @@ extension CoordinatorKind<ShareStateCoordinator> {
 extension ShareStateResponse {
     fileprivate init(_ topics: [some ShareStateTopic], _ replies: [[ShareStateReply]]) {
         self.init()
-        results = zip(topics, replies).map { topic, replies in
+        for first in 0..<topics.count {
+            let questions = topics[first].partitions
             var result = Topic()
-            result.topicId = topic.topicId
-            result.partitions = zip(topic.partitions, replies).map { Topic.Partition($0.partition, $1) }
-            return result
+            result.topicId = topics[first].topicId
+            for second in 0..<questions.count {
+                result.partitions.append(Topic.Partition(questions[second].partition, replies[first][second]))
+            }
+            results.append(result)
         }
     }
 }
