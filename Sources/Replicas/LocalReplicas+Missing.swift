@@ -123,6 +123,12 @@ extension LocalReplicas {
         _ replica: Partition, _ partition: PartitionImage, allowsUnclean: Bool
     ) throws(StorageError) -> Bool {
         let id = replica.id
+        // The controller would not elect this replica by itself. Whoever has it elected knows that it may lack records.
+        if partition.leader == .none,
+            !(partition.inSync + partition.eligibleLeaders + partition.lastKnownEligible).contains(localId)
+        {
+            state.withLock { _ = $0.examined.insert(id) }
+        }
         // The node registered with the epoch of a clean shutdown, but the controller knows a later one.
         if partition.leader == localId, partition.isRecovering, partition.replicas.count > 1, replica.leader == nil,
             state.withLock({ $0.claimsAll && $0.examined.insert(id).inserted })
