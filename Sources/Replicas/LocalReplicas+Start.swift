@@ -71,20 +71,23 @@ extension LocalReplicas {
         _ configuration: TopicConfiguration?
     ) {
         guard let topic = image.topic(named: id.topic), let configuration, topic.partitions[id.partition] != nil else {
-            return logger.warning("log", "ignored a log: the cluster has no such partition", [("partition", "\(id)")])
+            return ignore(id, in: folder, "the cluster has no such partition")
         }
         do throws(StorageError) {
-            if let topicId = try folder.topicId(of: id), topicId != topic.id {
+            let found = try folder.topicId(of: id)
+            if let topicId = found, topicId != topic.id {
                 if let other = image.topics[topicId] {
                     state.withLock { _ = $0.misplaced.insert(id) }
                     throw .malformed(
                         path: folder.directory(of: id),
                         reason: "it has a log of the topic \(other.name): stop the node and give the directories their right names")
                 }
-                return logger.warning(
-                    "log", "ignored a log: it belongs to a deleted topic of the same name", [("partition", "\(id)")])
+                return ignore(id, in: folder, "it belongs to a deleted topic of the same name")
             }
             guard isAssignedFolder(of: id, topic, folder) else { return }
+            // Without the id it would count as a log of a deleted topic after a start whose metadata lack this one. A disk that takes
+            // nothing must not prevent the start.
+            if found == nil { try? folder.adopt(id, topicId: topic.id) }
             let replica = try load(
                 id, topicId: topic.id, folder: folder, configuration: LogConfiguration(configuration, of: id),
                 isClean: folder.isClean, checkpoints: checkpoints)
@@ -96,6 +99,27 @@ extension LocalReplicas {
                 Failed(
                     reason: error, topicId: topic.id, folder: folder, checkpoints: checkpoints,
                     isMisplaced: state.withLock { $0.misplaced.contains(id) }))
+        }
+    }
+
+    private func ignore(_ id: TopicPartition, in folder: LogFolder, _ reason: String) {
+        logger.warning("log", "ignored a log: \(reason)", [("partition", "\(id)")])
+        guard let topicId = try? folder.topicId(of: id) else { return }
+        state.withLock { $0.ignored[topicId, default: []].append((id, folder)) }
+    }
+
+    /// Opens the logs of `topic` that the start has ignored. Its metadata may have been old, or have ended with a deletion that was never
+    /// committed. Without this a replica could be made anew, and empty, in another log directory.
+    func loadIgnored(of topic: TopicImage, _ image: ClusterImage, _ configuration: TopicConfiguration) {
+        let due = state.withLock { state in
+            let all = state.ignored[topic.id] ?? []
+            if !all.isEmpty { state.ignored[topic.id] = all.filter { topic.partitions[$0.id.partition] == nil } }
+            return all.filter { $0.id.topic == topic.name && topic.partitions[$0.id.partition] != nil }
+        }
+        for (id, folder) in due.sorted(by: { $0.id < $1.id }) where !folder.health.isOffline {
+            // An earlier topic of the same name may have taken the directory meanwhile, and the checkpoints may have been of that.
+            guard (try? folder.topicId(of: id)) == topic.id else { continue }
+            load(id, image, folder, LogFolder.Checkpoints(), configuration)
         }
     }
 

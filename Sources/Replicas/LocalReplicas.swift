@@ -18,6 +18,8 @@ package final class LocalReplicas: Sendable {
         var replicas: [TopicPartition: (partition: Partition, folder: LogFolder)] = [:]
         /// Quarantined logs.
         var failed: [TopicPartition: Failed] = [:]
+        /// Logs that the metadata of the start did not name, by their topics' ids, until the metadata have this process.
+        var ignored: [Uuid: [(id: TopicPartition, folder: LogFolder)]] = [:]
         /// Topics with a replica that could not be opened for now, such as for lack of space.
         var topicsToRetry: Set<Uuid> = []
         /// Replicas whose logs lack records that they had.
@@ -26,7 +28,7 @@ package final class LocalReplicas: Sendable {
         var lacksCheckpoints: Set<ObjectIdentifier> = []
         /// The node has registered with the epoch of a clean shutdown.
         var claimsAll = false
-        /// Replicas that were checked for missing records because the controller knows a later shutdown.
+        /// Replicas that need no check for missing records, as when the controller knows a later shutdown, or have had it.
         var examined: Set<TopicPartition> = []
         /// Partitions whose directories have the log of another partition.
         var misplaced: Set<TopicPartition> = []
@@ -137,11 +139,13 @@ package final class LocalReplicas: Sendable {
             guard let topic = image.topics[id] else { continue }
             byId[id] = updateTopic(topic, before: before.byId[id], image: image)
         }
+        if isFirstWithRegistration { state.withLock { $0.ignored = [:] } }
         return ClusterView(image: image, own: image.brokers[localId] ?? before.localBroker, byId: byId, changed: ids)
     }
 
     private func updateTopic(_ topic: TopicImage, before: TopicView?, image: ClusterImage) -> TopicView {
         let configuration = configuration(of: topic, image)
+        loadIgnored(of: topic, image, configuration)
         retireReassigned(topic, before)
         create(topic, before: before)
         var replicas: [Int32: Partition] = [:]

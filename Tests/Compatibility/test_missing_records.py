@@ -178,6 +178,17 @@ def test_a_log_that_lost_its_only_segment_is_not_taken_for_an_empty_one(make_bro
     assert "0-9" in martlet("cluster", "health", "-b", broker.address).stdout
 
 
+def test_a_log_without_the_id_of_its_topic_gets_it(make_broker):
+    broker = make_broker()
+    fill(broker.address, "t", count=10)
+    broker.stop()
+    file = broker.folder / "t-0/partition.metadata"
+    content = file.read_text()
+    file.unlink()
+    broker.start()
+    assert len(read(broker.address, "t")) == 10 and file.read_text() == content
+
+
 def test_a_damaged_log_is_filled_anew_from_its_leader(nodes):  # noqa: F811
     for node in nodes:
         until(lambda: len(live(node.address)) == 3)

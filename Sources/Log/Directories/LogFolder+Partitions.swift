@@ -25,6 +25,15 @@ extension LogFolder {
     func create(_ directory: String, topicId: Uuid, _ fileSystem: any FileSystem) throws(StorageError) {
         try fileSystem.storage.createDirectory(directory)
         try fileSystem.storage.syncDirectory(path)
+        try write(topicId, to: directory, fileSystem)
+    }
+
+    /// Gives a directory without `partition.metadata` that file: its creation has failed, or an old Kafka has made it.
+    package func adopt(_ partition: TopicPartition, topicId: Uuid) throws(StorageError) {
+        try write(topicId, to: directory(of: partition), fileSystem)
+    }
+
+    private func write(_ topicId: Uuid, to directory: String, _ fileSystem: any FileSystem) throws(StorageError) {
         let text = "version: 0\ntopic_id: \(topicId)"
         try CheckpointFile.replace(
             LogFolder.metadataName, in: directory, with: ByteSlice(Array(text.utf8)), fileSystem)
