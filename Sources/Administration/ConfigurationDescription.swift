@@ -21,8 +21,7 @@ struct ConfigurationDescription {
             let layers = TopicLayers(
                 topic: own, brokerDynamic: image.configuration(.broker, String(node.nodeId)),
                 clusterDynamic: image.configuration(.broker, ""), node: node)
-            // As in Kafka, internal keys are listed only if they are set.
-            return KeyTable.topic.keys.filter { !$0.name.hasPrefix("internal.") || own[$0.name] != nil }
+            return KeyTable.topic.keys.filter { !$0.isListedOnlyIfSet || own[$0.name] != nil }
                 .map { key in
                     let found = layers.all(key.name)
                     // A default is no synonym if it is from a key in another unit (hours for milliseconds), or from no broker

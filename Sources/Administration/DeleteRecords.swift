@@ -109,6 +109,7 @@ final class DeleteRecordsOperation {
                 self.finishPartition(deletion, .kafkaStorageError)
             }
             self.pending = zip(self.pending, areDone).filter(\.1).map(\.0)
+            for id in Set(self.pending.map(\.replica.topicId)).sorted() { self.call.shard.context.onQueueChange(id) }
             self.respondOrPark()
         }
     }

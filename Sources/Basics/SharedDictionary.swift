@@ -4,11 +4,13 @@
 // group. A plain dictionary would copy all its elements then. This one has them in parts, and a change copies one part.
 
 /// About as many parts as each part has elements. The elements have no order.
+@usableFromInline
 package struct SharedDictionary<Key: Hashable & Sendable, Value: Sendable>: Sequence, Sendable {
+    @usableFromInline
     package typealias Element = (key: Key, value: Value)
 
     /// Their number is a power of two.
-    private var parts: [[Key: Value]] = [[:]]
+    @usableFromInline var parts: [[Key: Value]] = [[:]]
     package private(set) var count = 0
 
     package init() {}
@@ -17,16 +19,19 @@ package struct SharedDictionary<Key: Hashable & Sendable, Value: Sendable>: Sequ
     package var keys: some Sequence<Key> { parts.lazy.flatMap(\.keys) }
     package var values: some Sequence<Value> { parts.lazy.flatMap(\.values) }
 
-    private func part(of key: Key) -> Int { parts.count == 1 ? 0 : key.hashValue & (parts.count - 1) }
+    @inlinable func part(of key: Key) -> Int { parts.count == 1 ? 0 : key.hashValue & (parts.count - 1) }
 
+    @usableFromInline
     package subscript(key: Key) -> Value? {
-        get { parts[part(of: key)][key] }
-        set {
+        @inlinable get { parts[part(of: key)][key] }
+        _modify {
             let part = part(of: key)
             let before = parts[part].count
-            parts[part][key] = newValue
-            count += parts[part].count - before
-            if count > 4 * parts.count * parts.count { split() }
+            defer {
+                count += parts[part].count - before
+                if count > 4 * parts.count * parts.count { split() }
+            }
+            yield &parts[part][key]
         }
     }
 
@@ -55,17 +60,39 @@ package struct SharedDictionary<Key: Hashable & Sendable, Value: Sendable>: Sequ
         for (key, value) in all.joined() { parts[part(of: key)][key] = value }
     }
 
+    @inlinable
     package func makeIterator() -> FlattenSequence<[[Key: Value]]>.Iterator { parts.joined().makeIterator() }
 }
 
 extension SharedDictionary: ExpressibleByDictionaryLiteral {
+    @usableFromInline
     package init(dictionaryLiteral elements: (Key, Value)...) {
         for (key, value) in elements { self[key] = value }
     }
 }
 
 extension SharedDictionary: Equatable where Value: Equatable {
+    @usableFromInline
     package static func == (left: SharedDictionary, right: SharedDictionary) -> Bool {
-        left.count == right.count && left.allSatisfy { right[$0.key] == $0.value }
+        left.count == right.count && left.changedKeys(since: right).isEmpty
+    }
+
+    /// The keys that have another value than in `former`, or one in only one of both. Parts that both share cost nothing.
+    package func changedKeys(since former: SharedDictionary) -> [Key] {
+        guard parts.count == former.parts.count else {
+            return filter { former[$0.key] != $0.value }.map(\.key) + former.keys.filter { self[$0] == nil }
+        }
+        var keys: [Key] = []
+        for index in 0..<parts.count where parts[index] != former.parts[index] {
+            let (new, old) = (parts[index], former.parts[index])
+            var keptCount = 0
+            for (key, value) in new {
+                let before = old[key]
+                if before != nil { keptCount += 1 }
+                if before != value { keys.append(key) }
+            }
+            if keptCount < old.count { keys += old.keys.filter { new[$0] == nil } }
+        }
+        return keys
     }
 }

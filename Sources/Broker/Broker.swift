@@ -17,7 +17,7 @@ import Synchronization
 /// A running node. Any thread may call, unless said otherwise.
 package final class Broker: Sendable {
     let node: NodeContext
-    let replicas: ReplicaService
+    package let replicas: ReplicaService
     let listeners: Listeners
     let server: Server
     let networks: ListenerNetworks

@@ -38,9 +38,13 @@ package struct ClusterImage: Sendable, Equatable {
     package private(set) var endOffset: Offset = .zero
     package private(set) var brokers: [NodeId: BrokerImage] = [:]
     package private(set) var controllers: [NodeId: RegisterControllerRecord] = [:]
-    package private(set) var topics: [Uuid: TopicImage] = [:]
-    package private(set) var topicIds: [String: Uuid] = [:]
-    package private(set) var configurations: [ConfigurationResource: [String: String]] = [:]
+    package private(set) var topics = SharedDictionary<Uuid, TopicImage>()
+    package private(set) var topicIds = SharedDictionary<String, Uuid>()
+    package private(set) var configurations = SharedDictionary<ConfigurationResource, [String: String]>()
+    /// The number of replicas on each broker that has some.
+    package private(set) var replicaCounts: [NodeId: Int] = [:]
+    /// The number of topics for each name with underscores in place of dots, if it has either.
+    private var foldedNames = SharedDictionary<String, Int>()
     package private(set) var features: [String: Int16] = [:]
     /// The first id of the next block of producer ids.
     package private(set) var nextProducerId: Int64 = 0
@@ -120,20 +124,59 @@ package struct ClusterImage: Sendable, Equatable {
     private mutating func applyTopic(_ record: MetadataRecord) {
         switch record {
         case .topic(let record):
+            if let former = topics[record.topicId] { count(former, -1) }
+            countName(record.name, 1)
             topics[record.topicId] = TopicImage(name: record.name, id: record.topicId)
             topicIds[record.name] = record.topicId
-        case .partition(let record):
-            topics[record.topicId]?.partitions[record.partitionId] = PartitionImage(record)
-        case .partitionChange(let record):
-            topics[record.topicId]?.partitions[record.partitionId]?.apply(record)
+        case .partition(let record): changePartition(record.topicId, record.partitionId) { $0 = PartitionImage(record) }
+        case .partitionChange(let record): changePartition(record.topicId, record.partitionId) { $0?.apply(record) }
         case .removeTopic(let record):
             guard let topic = topics.removeValue(forKey: record.topicId) else { return }
+            count(topic, -1)
             topicIds[topic.name] = nil
             configurations[ConfigurationResource(.topic, topic.name)] = nil
         case .clearElr(let record): clearEligible(topicNamed: record.topicName)
         default: break
         }
     }
+
+    private mutating func changePartition(_ topicId: Uuid, _ index: Int32, _ change: (inout PartitionImage?) -> Void) {
+        guard topics[topicId] != nil else { return }
+        var partition = topics[topicId]?.partitions[index]
+        let before = partition?.replicas ?? []
+        change(&partition)
+        topics[topicId]?.partitions[index] = partition
+        guard let after = partition?.replicas, after != before else { return }
+        count(before, -1)
+        count(after, 1)
+    }
+
+    private mutating func count(_ topic: TopicImage, _ change: Int) {
+        countName(topic.name, change)
+        for partition in topic.partitions.values { count(partition.replicas, change) }
+    }
+
+    private mutating func count(_ replicas: [NodeId], _ change: Int) {
+        for id in replicas {
+            let count = replicaCounts[id, default: 0] + change
+            replicaCounts[id] = count == 0 ? nil : count
+        }
+    }
+
+    private mutating func countName(_ name: String, _ change: Int) {
+        guard let folded = ClusterImage.folded(name) else { return }
+        let count = (foldedNames[folded] ?? 0) + change
+        foldedNames[folded] = count == 0 ? nil : count
+    }
+
+    /// The name with underscores in place of dots; nil if it has neither.
+    private static func folded(_ name: String) -> String? {
+        guard name.utf8.contains(where: { $0 == 0x2e || $0 == 0x5f }) else { return nil }
+        return String(decoding: name.utf8.map { $0 == 0x2e ? 0x5f : $0 }, as: UTF8.self)
+    }
+
+    /// Whether a topic has a name that is the same as `name` with underscores in place of dots.
+    package func hasTopic(like name: String) -> Bool { ClusterImage.folded(name).flatMap { foldedNames[$0] } != nil }
 
     /// Clears the eligible leader replicas after a change of `min.insync.replicas` (KIP-966). An empty name stands for all
     /// topics.

@@ -129,6 +129,12 @@ package struct BrokerImage: Hashable, Sendable {
         if let ids = change.cordonedLogDirs { cordoned = ids }
     }
 
+    /// The feature in the registration of a broker that obeys the settings of queues. Nobody finalizes it, so controllers of Apache Kafka
+    /// keep it and do nothing with it.
+    package static let queuesFeature = "martlet.queues"
+
+    package var knowsQueues: Bool { features[BrokerImage.queuesFeature]?.contains(1) ?? false }
+
     /// Whether all log directories are cordoned.
     package var isCordoned: Bool { cordoned.map { !directories.isEmpty && directories.allSatisfy($0.contains) } ?? false }
 

@@ -37,6 +37,7 @@ let groupKeys = """
     martlet.share.key.order.enable | bool | false | | c | works | Whether records with the same key are delivered one after the other: the next one waits until the last one is done.
     martlet.share.priority.enable | bool | false | | c | works | Whether records with a higher number in their header priority (0 to 31, else 4) are delivered first.
     martlet.share.member.max.records | int | 0 | 0.. | c | works | Records of one broker that a member may have at once; 0 for no limit of its own.
+    martlet.share.single.active | bool | false | | c | works | Whether one member gets all records of a partition, while the others stand by.
     streams.assignor.offload.enable | bool | true | | c | later | Whether streams assignments are computed beside the coordinator.
     """
 
@@ -51,6 +52,9 @@ extension ConfigurationKey {
     package var isAddition: Bool {
         name.hasPrefix("martlet.") || name.hasPrefix("share.release.backoff.") || name == "durability"
     }
+
+    /// Whether responses have this key of a topic only if it has a value, as Kafka has it with internal keys.
+    package var isListedOnlyIfSet: Bool { name.hasPrefix("internal.") || name.hasPrefix("martlet.") }
 }
 
 /// Returns the broker key for the default of a group key, or nil if there is none.

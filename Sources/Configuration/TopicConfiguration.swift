@@ -38,6 +38,7 @@ package struct TopicConfiguration: Hashable, Sendable {
     /// Throttled replicas on leaders and on followers.
     package var throttledLeaders = ThrottledReplicas()
     package var throttledFollowers = ThrottledReplicas()
+    package var queue: QueueConfiguration
 
     /// Combines, in this order of precedence, the topic's own values, the dynamic values of the broker and of the cluster, and
     /// the configuration of the node.
@@ -45,6 +46,7 @@ package struct TopicConfiguration: Hashable, Sendable {
         topic: [String: String], brokerDynamic: [String: String], clusterDynamic: [String: String],
         node: NodeConfiguration
     ) {
+        queue = QueueConfiguration(topic)
         let layers = TopicLayers(
             topic: topic, brokerDynamic: brokerDynamic, clusterDynamic: clusterDynamic, node: node)
         func int(_ key: String) -> Int { layers[key].flatMap(wholeNumber) ?? 0 }

@@ -1,4 +1,5 @@
-// Keys of a topic as in Kafka 4.4. The columns are described in `KeyTable`. The broker's value of the synonym is the default.
+// Keys of a topic as in Kafka 4.4. The columns are described in `KeyTable`. The broker's value of the synonym is the default. Responses
+// have the keys that begin with `martlet.` only if they have a value.
 
 let topicKeys = """
     cleanup.policy | list | delete | delete,compact | c | works | What happens to old segments: delete, compact, or both; empty keeps all.
@@ -18,6 +19,13 @@ let topicKeys = """
     leader.replication.throttled.replicas | list | "" | P:B | c | works | Replicas for which leaders are throttled, partition:broker,…, or * for all.
     local.retention.bytes | long | -2 | -2.. | c | later | Bytes kept locally of a tiered topic; -2 follows retention.bytes.
     local.retention.ms | long | -2 | -2.. | c | later | Time kept locally of a tiered topic; -2 follows retention.ms.
+    martlet.queue | bool | false | | c | works | Whether the topic is a queue: it has one partition and a share group of its name, and records go when they are done.
+    martlet.queue.groups | list | "" | | c | works | The share groups that must do the records of the topic. A queue without a value has its own group.
+    martlet.queue.keep.ms | long | 60000 | 0..31536000000 | c | works | How long a queue keeps records that are done, for other readers and for a reset of its group.
+    martlet.queue.max.bytes | long | -1 | -1.. | c | works | Bytes of a partition that may wait for a member of one of martlet.queue.groups; -1 is no limit.
+    martlet.queue.max.records | long | -1 | -1.. | c | works | Records of a partition that may wait for a member of one of martlet.queue.groups; -1 is no limit.
+    martlet.queue.overflow | string | drop-oldest | drop-oldest,reject | c | works | What a queue does at its limit: it gives up the oldest records, or makes producers try again.
+    martlet.record.ttl.ms | long | -1 | -1.. | c | works | The age from which on share groups give a record up instead of delivering it; -1 is no limit.
     max.compaction.lag.ms | long | 9223372036854775807 | 1.. | c | works | The longest time that a record stays uncompacted.
     max.message.bytes | int | 1048588 | 0.. | c | works | The largest record batch.
     message.timestamp.after.max.ms | long | 3600000 | 0.. | c | works | How far a record's timestamp may lie ahead of the broker's clock.

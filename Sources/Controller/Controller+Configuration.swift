@@ -174,13 +174,17 @@ extension Controller {
         {
             throw ApiError(.invalidConfig, "\(problem)")
         }
+        var records: [VersionedRecord] = []
         if kind == .topic {
             try checkTopic(after)
-            if image.topicIds[resource.name] == nil {
+            guard let replicas = image.topic(named: resource.name)?.partitions.values.map(\.replicas) else {
                 throw ApiError(.unknownTopicOrPartition, "The topic '\(resource.name)' does not exist.")
             }
+            let (former, queue) = (QueueConfiguration(before), QueueConfiguration(after))
+            after = withQueueDefaults(after, replicas: replicas, isNew: !former.isQueue)
+            if queue != former || queue.isQueue { try checkQueue(resource.name, after, replicas: replicas) }
+            if queue.isQueue, !former.isQueue { records = groupRecords(ofQueue: resource.name) }
         }
-        var records: [VersionedRecord] = []
         for key in Set(before.keys).union(after.keys).sorted() where before[key] != after[key] {
             records.append(Controller.configRecord(kind, resource.name, key, after[key]))
         }
@@ -285,7 +289,9 @@ extension Controller {
                     "Cannot update these configs at default cluster level, broker id must be specified: [\(key)]")
             }
             if key == "cordoned.log.dirs" { try checkCordoned(name, value) }
-        case .group: try check(key, value, in: .group, as: "group")
+        case .group:
+            try check(key, value, in: .group, as: "group")
+            if key == QueueConfiguration.singleActiveKey, isTrue(value) { try checkKnowQueues(image.brokers.keys, .invalidConfig) }
         case .clientMetrics: try check(key, value, in: .clientMetrics, as: "client metrics")
         case .brokerLogger: break
         }
@@ -354,7 +360,7 @@ extension Controller {
     /// All settings of a new topic with `configuration`, for the CreateTopics response.
     func describeTopic(_ configuration: [String: String]) -> [CreateTopicsResponse.CreatableTopicConfigs] {
         let layers = layers(topic: configuration)
-        return KeyTable.topic.keys.filter { !$0.name.hasPrefix("internal.") || configuration[$0.name] != nil }.map { key in
+        return KeyTable.topic.keys.filter { !$0.isListedOnlyIfSet || configuration[$0.name] != nil }.map { key in
             let found = layers.all(key.name).first
             return CreateTopicsResponse.CreatableTopicConfigs {
                 $0.name = key.name

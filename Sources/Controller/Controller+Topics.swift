@@ -88,9 +88,12 @@ extension Controller {
             configuration[entry.name] = value
         }
         try checkTopic(configuration)
-        let assignments = try replicas(for: topic, room)
+        let (name, queue) = (topic.name, QueueConfiguration(configuration))
+        let assignments = try replicas(for: topic, queue, room)
+        configuration = withQueueDefaults(configuration, replicas: assignments, isNew: true)
+        try checkQueue(name, configuration, replicas: assignments)
+        if queue.isQueue { try checkGroupIsFree(forQueue: name) }
         let id = newId()
-        let name = topic.name
         var records = [
             VersionedRecord(
                 .topic(
@@ -101,6 +104,7 @@ extension Controller {
         for (key, value) in configuration.sorted(by: { $0.key < $1.key }) {
             records.append(Controller.configRecord(.topic, name, key, value))
         }
+        if queue.isQueue { records += groupRecords(ofQueue: name) }
         for (index, replicas) in zip(Int32(0)..., assignments) {
             records.append(partitionRecord(topic: id, index, replicas))
         }
@@ -125,16 +129,18 @@ extension Controller {
         if image.topicIds[name] != nil { throw ApiError(.topicAlreadyExists, "Topic '\(name)' already exists.") }
         guard TopicName.mayCollide(name) else { return }
         let collides = { (other: String) in TopicName.collide(other, name) }
-        if let other = (image.topicIds.keys.filter(collides) + alsoCreated.filter(collides)).min() {
+        let existing = image.hasTopic(like: name) ? image.topicIds.keys.filter(collides) : []
+        if let other = (existing + alsoCreated.filter(collides)).min() {
             throw ApiError(.invalidTopicException, "Topic '\(name)' collides with existing topic: \(other)")
         }
     }
 
     private mutating func replicas(
-        for topic: CreateTopicsRequest.CreatableTopic, _ room: ReplicaRoom
+        for topic: CreateTopicsRequest.CreatableTopic, _ queue: QueueConfiguration, _ room: ReplicaRoom
     ) throws(ApiError) -> [[NodeId]] {
         if !topic.assignments.isEmpty { return try manual(topic) }
-        let count = topic.numPartitions == -1 ? Int32(clamping: node.int("num.partitions")) : topic.numPartitions
+        let usual = queue.isQueue ? 1 : Int32(clamping: node.int("num.partitions"))
+        let count = topic.numPartitions == -1 ? usual : topic.numPartitions
         let factor =
             topic.replicationFactor == -1
             ? Int16(clamping: node.int("default.replication.factor")) : topic.replicationFactor
@@ -144,7 +150,7 @@ extension Controller {
         guard count > 0 else {
             throw ApiError(.invalidPartitions, "Number of partitions was set to an invalid non-positive value.")
         }
-        return try place(partitions: Int(count), factor: Int(factor), room)
+        return try place(partitions: Int(count), factor: Int(factor), queue, room)
     }
 
     /// The most partitions of a topic.
@@ -154,9 +160,12 @@ extension Controller {
 
     /// Places the replicas of new partitions. `existing` has the replicas of the topic's present partitions.
     private mutating func place(
-        partitions: Int, factor: Int, existing: [[NodeId]] = [], _ room: ReplicaRoom
+        partitions: Int, factor: Int, existing: [[NodeId]] = [], _ queue: QueueConfiguration, _ room: ReplicaRoom
     ) throws(ApiError) -> [[NodeId]] {
-        let candidates = image.brokers.values.filter { !$0.isShuttingDown && !$0.isCordoned }.map {
+        let usable = image.brokers.values.filter { !$0.isShuttingDown && !$0.isCordoned }
+        let able = queue.isUsed ? usable.filter(\.knowsQueues) : usable
+        if able.count < factor, queue.isUsed { try checkKnowQueues(usable.map(\.id), .invalidReplicationFactor) }
+        let candidates = able.map {
             StripedPlacement.Candidate(id: $0.id, rack: $0.rack, isFenced: $0.isFenced)
         }
         return try withRandom { random throws(ApiError) in
@@ -335,6 +344,8 @@ extension Controller {
         guard request.count <= Controller.partitionsPerTopicMax else {
             throw ApiError(.invalidPartitions, "A topic has at most \(Controller.partitionsPerTopicMax) partitions.")
         }
+        let queue = queue(topic.name)
+        if queue.isQueue { throw Controller.tooManyPartitions(ofQueue: topic.name) }
         let added = Int(request.count) - before
         let factor = topic.partitions[0]?.replicas.count ?? 1
         var assignments: [[NodeId]]
@@ -348,9 +359,10 @@ extension Controller {
             }
             try checkManual(assignments, factor: factor)
             try checkActive(assignments, from: before)
+            if queue.isUsed { try checkKnowQueues(assignments.joined(), .invalidReplicaAssignment) }
         } else {
             assignments = try place(
-                partitions: added, factor: factor, existing: topic.sortedPartitions.map(\.image.replicas), room)
+                partitions: added, factor: factor, existing: topic.sortedPartitions.map(\.image.replicas), queue, room)
         }
         return zip(Int32(clamping: before)..., assignments).map { partitionRecord(topic: topic.id, $0, $1) }
     }

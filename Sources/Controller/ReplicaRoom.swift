@@ -12,13 +12,7 @@ struct ReplicaRoom {
 
     /// `limits` has the number of replicas that a broker has files for.
     init(_ limits: [NodeId: Int], in image: ClusterImage) {
-        guard !limits.isEmpty else { return }
-        left = limits
-        for topic in image.topics.values {
-            for partition in topic.partitions.values {
-                for id in partition.replicas { left[id]? -= 1 }
-            }
-        }
+        for (id, limit) in limits { left[id] = limit - image.replicaCounts[id, default: 0] }
     }
 
     func isFull(_ broker: NodeId) -> Bool { left[broker].map { $0 <= 0 } ?? false }

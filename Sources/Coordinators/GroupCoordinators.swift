@@ -81,7 +81,7 @@ extension CoordinatorKind<GroupCoordinator> {
             commitTimeout: .milliseconds(Int64(node.int("offsets.commit.timeout.ms"))),
             makeCore: { GroupCoordinator(image: $0.image, settings: settings.current(in: $0, nodeId)) },
             updateView: { core, view, moment in
-                core.applyImage(view.image, settings: settings.current(in: view, nodeId), moment)
+                core.applyImage(view.image, changes: view.changes, settings: settings.current(in: view, nodeId), moment)
             })
     }
 }

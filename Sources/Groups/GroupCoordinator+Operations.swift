@@ -76,14 +76,12 @@ extension GroupCoordinator {
         }
     }
 
-    /// Applies the pauses in the configurations that have changed.
-    mutating func applyPauses(from before: ClusterImage, _ moment: Moment, _ result: inout GroupResult) {
-        // Usually something else has changed: then both images share the same storage, and the comparison is cheap.
-        guard before.configurations != image.configurations else { return }
-        let named = Set(before.configurations.keys).union(image.configurations.keys).filter { $0.kind == .group }
+    /// Applies the configurations of `groups`, which have changed since `before`.
+    mutating func applyConfigurations(of groups: [String], from before: ClusterImage, _ moment: Moment, _ result: inout GroupResult)
+    {
         let context = context(moment)
-        for groupId in named.map(\.name).sorted() where exists(groupId) {
-            guard before.configuration(.group, groupId) != image.configuration(.group, groupId) else { continue }
+        for groupId in groups where exists(groupId) {
+            if before.hasSingleActive(groupId) != image.hasSingleActive(groupId) { reassignShare(groupId, &result) }
             applyPause(groupId, context, &result)
             handleGroupChange(groupId)
             result.endPart()

@@ -51,6 +51,7 @@ extension GroupCoordinator {
             share[groupId] = nil
             defer {
                 if known != nil || result.records.count > count { share[groupId] = group }
+                if result.records.count > count { sharesByTopic.set(share[groupId]?.topicNames ?? [], of: groupId) }
                 handleGroupChange(groupId)
             }
             let (response, initialization) = try group.heartbeat(request, client, context(moment), &result)
@@ -82,6 +83,7 @@ extension GroupCoordinator {
         var group = before
         change(&group, &result)
         share[groupId] = group.isDeleted ? nil : group
+        sharesByTopic.set(share[groupId]?.topicNames ?? [], of: groupId)
         if result.records.count > count { view.keep(groupId, .share(before.withoutTimers)) }
         handleGroupChange(groupId)
         result.endPart()
@@ -97,9 +99,15 @@ extension GroupCoordinator {
     }
 
     mutating func shareTopicsChanged(_ changes: TopicChanges, _ result: inout GroupResult, _ moment: Moment) {
-        guard !changes.names.isEmpty else { return }
         let image = image
-        for groupId in share.keys.sorted() { changeShare(groupId, &result) { $0.topicsChanged(changes, image, &$1) } }
+        for groupId in sharesByTopic.groups(of: changes.names) {
+            changeShare(groupId, &result) { $0.topicsChanged(changes, image, &$1) }
+        }
+    }
+
+    /// Lets the next heartbeat make another assignment.
+    mutating func reassignShare(_ groupId: String, _ result: inout GroupResult) {
+        changeShare(groupId, &result) { if !$0.isEmpty { $0.emitEpoch($0.nextEpoch, hash: $0.metadataHash, &$1) } }
     }
 
     // MARK: Description

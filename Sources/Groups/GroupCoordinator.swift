@@ -20,6 +20,7 @@ package struct GroupCoordinator: CoordinatorCore {
     var classic: [String: ClassicGroup] = [:]
     var consumer: [String: ConsumerGroup] = [:]
     var share: [String: ShareGroup] = [:]
+    var sharesByTopic = TopicIndex()
     var offsets = OffsetStore()
     var view = CommittedView()
     /// Heartbeat leases by group and member.
@@ -165,13 +166,16 @@ package struct GroupCoordinator: CoordinatorCore {
 
     /// Applies a new metadata image: deletes the offsets of deleted topics. `settings` replaces the present ones, unless it is
     /// nil.
-    package mutating func applyImage(_ image: ClusterImage, settings: GroupSettings? = nil, _ moment: Moment) -> GroupResult {
+    package mutating func applyImage(
+        _ image: ClusterImage, changes known: ImageChanges? = nil, settings: GroupSettings? = nil, _ moment: Moment
+    ) -> GroupResult {
         let before = self.image
+        let all = known.flatMap { $0.since == before.endOffset ? $0 : nil } ?? ImageChanges(from: before, to: image)
         let hasNewSettings = settings.map { $0 != self.settings } ?? false
         shared = SharedGroupContext(image: image, settings: settings ?? self.settings)
         var result = GroupResult()
         if !consumer.isEmpty || !share.isEmpty {
-            let changes = TopicChanges(from: before, to: image)
+            let changes = TopicChanges(from: before, to: image, all)
             shareTopicsChanged(changes, &result, moment)
             // Usually neither topics nor settings have changed: then all groups keep their heartbeat leases.
             if hasNewSettings || !changes.names.isEmpty {
@@ -181,13 +185,10 @@ package struct GroupCoordinator: CoordinatorCore {
                 }
             }
         }
-        applyPauses(from: before, moment, &result)
-        // Usually something else has changed: then both images share the same storage, and the comparison is cheap.
-        guard !offsets.isEmpty, before.topicIds != image.topicIds else { return result }
-        let gone = before.topicIds.filter { image.topicIds[$0.key] != $0.value }
-        guard !gone.isEmpty else { return result }
+        applyConfigurations(of: all.groups, from: before, moment, &result)
+        guard !offsets.isEmpty, !all.deleted.isEmpty else { return result }
         for groupId in offsets.groups.sorted() {
-            for id in offsets.partitions(of: groupId) where gone[id.topic] != nil {
+            for id in offsets.partitions(of: groupId) where all.deleted[id.topic] != nil {
                 removeOffset(groupId, id, &result, moment)
                 result.endPart()
             }

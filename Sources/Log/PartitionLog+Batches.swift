@@ -77,3 +77,57 @@ extension PartitionLog {
         }
     }
 }
+
+/// Where a record is in the files of a log, if all records of a batch count as equally long.
+package struct LogPlace: Hashable, Sendable {
+    fileprivate var segment: Offset
+    fileprivate var position: Int
+
+    /// Before all batches.
+    package static let first = LogPlace(segment: .none, position: 0)
+}
+
+extension PartitionLog {
+    /// Returns the place of the record at `offset`, or of the next one; else the end of the log.
+    package func place(of offset: Offset, _ wait: DiskAccess) throws(LogReadError) -> LogPlace {
+        try readSegments(wait) { view throws(LogReadError) in
+            var place = LogPlace(segment: view.active.base, position: view.activeSize)
+            try withBatch(at: min(max(offset, view.startOffset), view.end), below: view.end, in: view, wait) { first, _, index in
+                place = LogPlace(
+                    segment: view.segments[index].base, position: first.position + first.header.byteCount(below: offset))
+            }
+            return place
+        }
+    }
+
+    /// Returns the offset below which the records from `offset` on have at least `count` bytes, or `limit`.
+    package func offset(_ count: Int, bytesAfter offset: Offset, limit: Offset, _ wait: DiskAccess) throws(LogReadError) -> Offset {
+        var (next, left) = (offset, count)
+        while left > 0, next < limit {
+            let found = try batches(from: next, limit: limit, recordsMax: 10_000, bytesMax: min(left, 4 << 20), wait)
+            guard !found.isEmpty else { break }
+            for header in found.map(\.header) where left > 0 {
+                left += header.byteCount(below: next)
+                let records = Int(header.nextOffset - header.baseOffset)
+                next = header.baseOffset + Int64((min(left, header.byteCount) * records + header.byteCount - 1) / header.byteCount)
+                left -= header.byteCount
+            }
+        }
+        return min(next, limit)
+    }
+
+    /// Bytes of the log from `place` on.
+    package func byteCount(from place: LogPlace) -> Int {
+        let view = view
+        let first = PartitionLog.segmentIndex(holding: place.segment, in: view)
+        let whole = (first..<view.segments.count).reduce(0) { $0 + view.size(of: $1) }
+        return max(0, whole - (view.segments[first].base == place.segment ? place.position : 0))
+    }
+}
+
+extension BatchHeader {
+    /// The share of the batch that its records below `offset` have.
+    fileprivate func byteCount(below offset: Offset) -> Int {
+        byteCount * Int(max(0, min(offset, nextOffset) - baseOffset)) / Int(max(1, nextOffset - baseOffset))
+    }
+}

@@ -83,16 +83,18 @@ package final class PartitionLog: Sendable {
 
     /// Assigns the next offsets to `count` batches, in order, and decides where segments end. Touches no file. Leaves out batches that
     /// repeat earlier ones, skip sequence numbers, come from a fenced producer, or begin a transaction without a permit. `batch` returns the
-    /// batch with that index, and where it comes from.
+    /// batch with that index, and where it comes from. `hasRoom` is asked for each batch of a producer that is not left out by then.
     package func plan(
-        _ count: Int, epoch: LeaderEpoch, at now: Instant, _ batch: (Int) -> (RecordBatch, AppendOrigin)
+        _ count: Int, epoch: LeaderEpoch, at now: Instant, hasRoom: ((BatchHeader) -> Bool)? = nil,
+        _ batch: (Int) -> (RecordBatch, AppendOrigin)
     ) -> AppendPlan {
         let configuration = configuration
         return writer.withLock { writer in
             var plan = AppendPlan(for: count, behind: writer.tail, at: now)
             for index in 0..<count {
                 var (batch, origin) = batch(index)
-                let verdict = writer.verdict(on: batch, from: origin)
+                var verdict = writer.verdict(on: batch, from: origin)
+                if let hasRoom, verdict == .append, case .producer = origin, !hasRoom(batch.header) { verdict = .noRoom }
                 switch verdict {
                 case .append:
                     batch.assignOffset(plan.after.endOffset, epoch: epoch)
@@ -100,7 +102,7 @@ package final class PartitionLog: Sendable {
                     writer.permits.remove(for: batch, origin)
                 case .duplicate(let known):
                     plan.leaveOut(Outcome(verdict: verdict, baseOffset: known.baseOffset))
-                case .outOfOrder, .fencedEpoch, .fencedCoordinator, .transactionIsOpen, .transactionIsUnknown:
+                case .outOfOrder, .fencedEpoch, .fencedCoordinator, .transactionIsOpen, .transactionIsUnknown, .noRoom:
                     plan.leaveOut(Outcome(verdict: verdict, baseOffset: .none))
                 }
             }

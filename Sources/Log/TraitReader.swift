@@ -18,9 +18,11 @@ package struct TraitReader: Sendable {
     let range: Range<Offset>
     let countMax: Int
     let isCommittedOnly: Bool
+    /// The age in milliseconds at which all records expire; nil for none.
+    let ttl: Int64?
 
-    package init(log: PartitionLog, range: Range<Offset>, countMax: Int, isCommittedOnly: Bool) {
-        (self.log, self.range, self.countMax, self.isCommittedOnly) = (log, range, countMax, isCommittedOnly)
+    package init(log: PartitionLog, range: Range<Offset>, countMax: Int, isCommittedOnly: Bool, ttl: Int64? = nil) {
+        (self.log, self.range, self.countMax, self.isCommittedOnly, self.ttl) = (log, range, countMax, isCommittedOnly, ttl)
     }
 
     package struct Found: Sendable {
@@ -78,7 +80,11 @@ package struct TraitReader: Sendable {
         var traits: [RecordTraits] = []
         do throws(RecordError) {
             var reader = try RecordReader(content, expansionLimit: .max)
-            while let record = try reader.next() { traits.append(RecordTraits(record)) }
+            while let record = try reader.next() {
+                var found = RecordTraits(record)
+                if let ttl { found.expire(ttl, after: record.timestamp) }
+                traits.append(found)
+            }
         } catch {
             throw .record(error)
         }

@@ -21,6 +21,21 @@ extension MetricTable {
             "martlet_share_unwritten_dead_letters", by: "group", "topic",
             help: "Records that wait since their dead letters could not be written."
         ) { sample in sample.shares.map { LabeledValue($0.group, $0.topic, value: $0.unwrittenCount) } },
+        .gauge(
+            "martlet_share_waiting_records", by: "group", "topic",
+            help: "Records that wait for a member of a share group, delayed ones included: the length of a queue."
+        ) { sample in sample.shares.map { LabeledValue($0.group, $0.topic, value: $0.waitingCount) } },
+        .gauge(
+            "martlet_share_failed_without_dead_letters", by: "group", "topic",
+            help: "Records that were given up after their last delivery, and got no dead letters; until an hour after the last one."
+        ) { sample in
+            let all = sample.loops.flatMap(\.shares.failures).sorted { $0.key.lexicographicallyPrecedes($1.key) }
+            return all.prefix(NodeSample.sharesMax).map { LabeledValue($0.key[0], $0.key[1], value: $0.value) }
+        },
+        .counter(
+            "martlet_share_given_up_total", by: "cause",
+            help: "Records that were given up without dead letters: rejected, failed, expired, or by overflow."
+        ) { sample in sample.shareCounters.givenUp.sorted { $0.key < $1.key }.map { LabeledValue($0.key, value: $0.value) } },
         .gauge("martlet_share_sessions", "Members of share groups that fetch from this node.") { sample in
             sample.loops.reduce(0) { $0 + $1.shares.sessionCount }
         },
@@ -47,7 +62,7 @@ extension MetricTable {
 
 extension NodeSample {
     /// Groups and topics with values of their own. Clients name groups, so that the number has a limit.
-    private static let sharesMax = 200
+    fileprivate static let sharesMax = 200
 
     var shares: [ShareSample] {
         let all = loops.flatMap(\.shares.samples).sorted { ($0.group, $0.topic) < ($1.group, $1.topic) }
@@ -57,6 +72,7 @@ extension NodeSample {
             others.records.merge(share.records, uniquingKeysWith: +)
             others.nextTry = max(others.nextTry, share.nextTry)
             others.unwrittenCount += share.unwrittenCount
+            others.waitingCount += share.waitingCount
         }
         return all[..<NodeSample.sharesMax] + [others]
     }

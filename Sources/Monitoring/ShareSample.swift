@@ -11,6 +11,8 @@ package struct ShareSample: Hashable, Sendable {
     package var nextTry: Duration = .zero
     /// Records that wait since their dead letters could not be written.
     package var unwrittenCount = 0
+    /// Records that wait for a member, delayed ones included.
+    package var waitingCount = 0
 
     package init(group: String, topic: String) {
         self.group = group
@@ -30,6 +32,8 @@ package struct ShareCounters: Hashable, Sendable {
     package var deadLetters = 0
     /// Attempts to write dead letters that failed.
     package var failedDeadLetters = 0
+    /// Records that were given up without dead letters, by cause.
+    package var givenUp: [String: Int] = [:]
 
     package init() {}
 
@@ -42,6 +46,7 @@ package struct ShareCounters: Hashable, Sendable {
         left.expired += right.expired
         left.deadLetters += right.deadLetters
         left.failedDeadLetters += right.failedDeadLetters
+        left.givenUp.merge(right.givenUp, uniquingKeysWith: +)
     }
 }
 
@@ -50,6 +55,8 @@ package struct LoopShares: Hashable, Sendable {
     package var samples: [ShareSample]
     package var counters: ShareCounters
     package var sessionCount: Int
+    /// Records that have failed too often and got no dead letters, by group and topic, if the last one did so within an hour.
+    package var failures: [[String]: Int] = [:]
 
     package init(samples: [ShareSample] = [], counters: ShareCounters = ShareCounters(), sessionCount: Int = 0) {
         self.samples = samples

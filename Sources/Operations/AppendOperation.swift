@@ -11,6 +11,7 @@ import Metadata
 package import Records
 package import Replicas
 package import Replication
+import Synchronization
 
 /// What has become of one batch.
 package enum AppendOutcome {
@@ -138,6 +139,7 @@ package final class AppendOperation {
 
     private func append(_ batch: RecordBatch, from origin: AppendOrigin, _ replica: Partition, _ part: Int) {
         throttleTime = max(throttleTime, replica.folder.throttleProducer())
+        if batch.hasTtl, !replica.hasSeenTtl.exchange(true, ordering: .relaxed) { context.onQueueChange(replica.topicId) }
         let loop = context.loop
         let operation = Confined(self, to: loop)
         let appendTime = batch.header.isLogAppendTime ? batch.header.maxTimestamp : Timestamp.none

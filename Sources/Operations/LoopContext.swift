@@ -21,6 +21,9 @@ package final class LoopContext {
     }
     package private(set) lazy var peers = node.makePeers(on: loop, clientId: "broker-\(node.nodeId)") { [unowned self] in view.image
     }
+    /// Is called with a topic whose share groups have work though no member asks: its first record with an expiry has come, or records were
+    /// deleted.
+    package var onQueueChange: (Uuid) -> Void = { _ in }
     /// The topic that was looked up last: most clients write to, or read, one topic again and again.
     private var lastTopic: TopicView?
 

@@ -131,6 +131,7 @@ package struct ProduceBatchValidator {
         } else {
             batch.setTimes(isLogAppendTime: false, max: found.maxTimestamp)
         }
+        batch.hasTtl = found.hasTtl
         return (batch, found.expandedCount)
     }
 

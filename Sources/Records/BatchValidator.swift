@@ -68,6 +68,8 @@ package struct ValidatedBatch: Sendable {
     package var maxTimestampOffsetDelta: Int32 = -1
     /// The decompressed size of the records.
     package var expandedCount = 0
+    /// Whether a record has the header `martlet-ttl`.
+    package var hasTtl = false
 
     package init() {}
 }
@@ -121,6 +123,7 @@ private struct BatchWalk {
             index += 1
         }
         found.expandedCount = reader.expandedCount
+        found.hasTtl = reader.hasSeenTtl
     }
 
     private mutating func check(_ record: RecordReader.Summary, at index: Int32, _ header: BatchHeader, _ rules: BatchRules) {

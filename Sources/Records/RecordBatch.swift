@@ -105,6 +105,8 @@ package struct BatchHeader: Hashable, Sendable {
 package struct RecordBatch: Sendable {
     package private(set) var header: BatchHeader
     package let bytes: ByteSlice
+    /// Whether a record has the header `martlet-ttl`. Only the validation of a produced batch sets it.
+    package var hasTtl = false
 
     /// The batch at the start of `bytes`; nil if it is incomplete or its length is impossible.
     package init?(_ bytes: ByteSlice) {

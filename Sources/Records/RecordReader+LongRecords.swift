@@ -9,6 +9,9 @@ extension RecordReader {
         guard let length = try nextLength() else { return nil }
         guard !isDrained, length > RecordReader.blockCapacity / 2 else {
             let shape = try readShape(length)
+            if shape.headerCount > 0, !hasSeenTtl {
+                hasSeenTtl = Record(shape, content, in: header).headers.contains { $0.key == RecordTraits.ttlHeader }
+            }
             return Summary(
                 timestampDelta: Int(shape.timestampDelta), offsetDelta: Int(shape.offsetDelta), hasKey: !shape.key.isNull)
         }
@@ -24,7 +27,10 @@ extension RecordReader {
         // The shortest header takes two bytes.
         guard headerCount <= rest / 2 else { throw malformed(cursor.failure(.lengthTooLarge(headerCount), "headerCount")) }
         for _ in 0..<headerCount {
-            guard try passPart(&rest, "headerKey") else { throw malformed(cursor.failure(.unexpectedNull, "headerKey")) }
+            let keyLength = try passNumber(&rest, "headerKey")
+            guard keyLength >= 0 else { throw malformed(cursor.failure(.unexpectedNull, "headerKey")) }
+            if keyLength == RecordTraits.ttlHeaderLength, try fill(keyLength) { checkHeaderKey(at: cursor.position) }
+            try pass(keyLength, &rest, "headerKey")
             _ = try passPart(&rest, "headerValue")
         }
         guard rest == 0 else { throw malformed(cursor.failure(.lengthTooLarge(length), "length")) }

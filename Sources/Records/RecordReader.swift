@@ -38,6 +38,8 @@ package struct RecordReader {
     private(set) var isDrained: Bool
     /// Records read so far.
     package internal(set) var index = 0
+    /// Whether a record of which a summary was read has the header `martlet-ttl`.
+    var hasSeenTtl = false
 
     /// The number of decompressed bytes so far; all bytes of an uncompressed batch.
     package var expandedCount: Int { decompressor?.count ?? header.byteCount - BatchHeader.size }
@@ -132,6 +134,7 @@ package struct RecordReader {
         guard var headerCount = cursor.shortVarint(at: &at), headerCount >= 0 else { return nil }
         while headerCount > 0, at < end {
             guard let keyLength = cursor.shortVarint(at: &at), keyLength >= 0 else { return nil }
+            if keyLength == RecordTraits.ttlHeaderLength { checkHeaderKey(at: at) }
             at += keyLength
             guard let valueLength = cursor.shortVarint(at: &at) else { return nil }
             at += max(0, valueLength)
@@ -141,6 +144,13 @@ package struct RecordReader {
         cursor.skip(to: end)
         index += 1
         return Summary(timestampDelta: timestampDelta, offsetDelta: offsetDelta, hasKey: keyLength >= 0)
+    }
+
+    /// Notes whether the key of a header at `position` is `martlet-ttl`, whose length it has.
+    @inline(never)
+    mutating func checkHeaderKey(at position: Int) {
+        guard !hasSeenTtl, position <= cursor.bytes.count - RecordTraits.ttlHeaderLength else { return }
+        hasSeenTtl = cursor.bytes[position..<position + RecordTraits.ttlHeaderLength].isText(RecordTraits.ttlHeader)
     }
 
     private mutating func readLength() throws(RecordError) -> Int {

@@ -11,6 +11,8 @@ import Bytes
 package struct RecordTraits: Hashable, Sendable {
     package static let priorityMax: UInt8 = 31
     package static let defaultPriority: UInt8 = 4
+    package static let ttlHeader = "martlet-ttl"
+    static let ttlHeaderLength = 11
     /// Longer values of these headers are none.
     private static let valueMax = 64
 
@@ -39,7 +41,14 @@ package struct RecordTraits: Hashable, Sendable {
         due =
             text("martlet-deliver-at").flatMap(RecordTraits.time)
             ?? RecordTraits.time(text("martlet-delay"), after: record.timestamp)
-        expiry = RecordTraits.time(text("martlet-ttl"), after: due ?? record.timestamp)
+        expiry = RecordTraits.time(text(RecordTraits.ttlHeader), after: due ?? record.timestamp)
+    }
+
+    /// Lets the record expire `milliseconds` after `start`, unless it does so earlier.
+    package mutating func expire(_ milliseconds: Int64, after start: Timestamp) {
+        guard start.milliseconds >= 0 else { return }
+        let end = Timestamp(milliseconds: start.milliseconds + min(milliseconds, .max - start.milliseconds))
+        expiry = min(expiry ?? end, end)
     }
 
     private static func time(_ text: String) -> Timestamp? {

@@ -37,12 +37,18 @@ package final class ClusterView: Sendable {
     package let endOffset: Offset
     /// The last registration of this broker in any image.
     let localBroker: BrokerImage?
-    package let byId: [Uuid: TopicView]
+    package let byId: SharedDictionary<Uuid, TopicView>
     /// Topics that may differ from the previous view.
-    let changed: Set<Uuid>
+    package let changed: Set<Uuid>
+    /// What differs from the image of the previous view.
+    package let changes: ImageChanges
 
-    init(image: ClusterImage, own: BrokerImage? = nil, byId: [Uuid: TopicView] = [:], changed: Set<Uuid> = []) {
+    init(
+        image: ClusterImage, after previous: ClusterView? = nil, byId: SharedDictionary<Uuid, TopicView> = [:],
+        changed: Set<Uuid> = [], own: BrokerImage? = nil
+    ) {
         self.image = image
+        changes = ImageChanges(from: previous?.image ?? image, to: image)
         endOffset = image.endOffset
         self.localBroker = own
         self.byId = byId

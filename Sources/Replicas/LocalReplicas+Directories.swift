@@ -26,6 +26,7 @@ extension LocalReplicas {
 
     /// Takes the replicas in offline directories out of service, and returns their topics.
     func detachOfflineReplicas() -> Set<Uuid> {
+        guard folders.contains(where: \.health.isOffline) else { return [] }
         let offline = state.withLock { state in
             let offline = state.replicas.filter { $0.value.folder.health.isOffline }.sorted { $0.key < $1.key }
             for (id, entry) in offline {

@@ -47,6 +47,8 @@ extension LocalReplicas {
         precondition(partition.replicas.contains(localId), "only an assigned replica gets a role")
         replica.log.configuration = LogConfiguration(configuration, of: replica.id)
         replica.setSyncPolicy(SyncPolicy(configuration))
+        replica.setBacklogRules(BacklogRules(configuration.queue, ofTopic: replica.id.topic))
+        if configuration.queue.isQueue { hasQueues.store(true, ordering: .relaxed) }
         guard state.withLock({ $0.isRegistered }) else { return }
         do throws(StorageError) {
             guard try prepare(replica, partition, allowsUnclean: configuration.allowsUncleanElection) else {

@@ -89,6 +89,10 @@ package final class LocalReplicas: Sendable {
     package let syncs: [SyncQueue]
     /// A write of the checkpoints is scheduled.
     let isCheckpointDue = Atomic(false)
+    /// Whether a replica of a queue was opened.
+    let hasQueues = Atomic(false)
+    /// For each queue its active segment, and since when that has had deleted records.
+    let staleSegments = Mutex<[Uuid: (base: Offset, since: Instant)]>([:])
 
     package init(
         folders: [LogFolder], directoryIds: [Uuid], unopened: [String], metadata: PartitionLog,
@@ -140,7 +144,7 @@ package final class LocalReplicas: Sendable {
             byId[id] = updateTopic(topic, before: before.byId[id], image: image)
         }
         if isFirstWithRegistration { state.withLock { $0.ignored = [:] } }
-        return ClusterView(image: image, own: image.brokers[localId] ?? before.localBroker, byId: byId, changed: ids)
+        return ClusterView(image: image, after: before, byId: byId, changed: ids, own: image.brokers[localId] ?? before.localBroker)
     }
 
     private func updateTopic(_ topic: TopicImage, before: TopicView?, image: ClusterImage) -> TopicView {

@@ -169,8 +169,9 @@ extension LocalReplicas {
         if !logs.isEmpty { syncSealed(logs) }
     }
 
-    /// Deletes the segments below the log start offsets, after the checkpoints have these offsets.
-    private func removeSegments(of shortened: [Partition], in folder: LogFolder) {
+    /// Deletes the segments below the log start offsets, after the checkpoints have these offsets. The files of records that `areDone` go at
+    /// once, and without a word.
+    func removeSegments(of shortened: [Partition], in folder: LogFolder, areDone: Bool = false) {
         do {
             try writeCheckpoints(of: folder)
         } catch {
@@ -183,7 +184,8 @@ extension LocalReplicas {
                 let log = partition.log
                 let files = log.fileSystem
                 let paths = try log.removeBelowStart()
-                self.maintenance.remove(files: paths, through: files, after: log.configuration.fileDeleteDelay)
+                self.maintenance.remove(files: paths, through: files, after: areDone ? .zero : log.configuration.fileDeleteDelay)
+                guard !areDone else { return }
                 let start = log.startOffset
                 self.logger.info(
                     "log", "deleted old segments", [("partition", "\(partition.id)"), ("start", "\(start)")])
@@ -206,7 +208,7 @@ extension LocalReplicas {
         return try log.advanceStart(for: expiry)
     }
 
-    private func logFailure<Result>(
+    func logFailure<Result>(
         _ what: String, _ id: TopicPartition, _ body: () throws(StorageError) -> Result
     ) -> Result? {
         do {
@@ -233,6 +235,9 @@ extension ReplicaService {
             let (replicas, loop, pool) = (self.local, self.node.controllerLoop, self.node.environment.pool)
             if replicas.folders.contains(where: \.health.lacksSpace) {
                 pool.run { replicas.freeDeletedSpace(appendingOn: loop) }
+            }
+            if replicas.hasQueues.load(ordering: .relaxed) {
+                pool.run { replicas.deleteDoneRecords(in: self.view, appendingOn: loop) }
             }
             guard replicas.maintenance.hasExpiredRemovals else { return }
             pool.run { replicas.maintenance.removeExpired() }

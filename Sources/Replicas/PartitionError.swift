@@ -68,7 +68,8 @@ extension AppendError {
     package var code: ErrorCode {
         switch self {
         case .notLeader: .notLeaderOrFollower
-        case .notEnoughReplicas: .notEnoughReplicas
+        // Clients try again after this error. They drop a record at POLICY_VIOLATION and THROTTLING_QUOTA_EXCEEDED.
+        case .notEnoughReplicas, .queueIsFull: .notEnoughReplicas
         case .notEnoughReplicasAfterAppend: .notEnoughReplicasAfterAppend
         case .outOfOrderSequence: .outOfOrderSequenceNumber
         case .fencedProducerEpoch: .invalidProducerEpoch

@@ -11,6 +11,7 @@ extension AppendError: CustomStringConvertible {
         case .fencedCoordinatorEpoch: "a newer coordinator ended the transaction"
         case .transactionIsOpen: "the producer has a transaction open, and the record does not belong to it"
         case .transactionIsUnknown: "the coordinator of the transaction has not confirmed it"
+        case .queueIsFull: "the queue is full"
         case .storage(let error): "\(error)"
         }
     }

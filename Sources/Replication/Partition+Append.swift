@@ -67,6 +67,8 @@ package enum AppendError: Hashable, Sendable {
     case transactionIsOpen
     /// The record would begin a transaction that its coordinator may not know of.
     case transactionIsUnknown
+    /// As many records wait for a share group as the topic allows.
+    case queueIsFull
     case storage(StorageError)
 }
 
@@ -100,7 +102,7 @@ extension Partition {
 
     /// Begins the next use of the lane: another user, or all queued appends. Frees the lane if there is none.
     func decide(on loop: any EventLoop) {
-        enum Next { case none, other(@Sendable () -> Void), append([AppendRequest], LeaderEpoch) }
+        enum Next { case none, other(@Sendable () -> Void), append([AppendRequest], LeaderEpoch, isLimited: Bool) }
         let next = state.withLock { state -> Next in
             if !state.laneWaiters.isEmpty { return .other(state.laneWaiters.removeFirst()) }
             guard !state.queue.isEmpty, let epoch = state.leader?.epoch else {
@@ -109,17 +111,23 @@ extension Partition {
             }
             let requests = state.queue
             state.queue = []
-            return .append(requests, epoch)
+            return .append(requests, epoch, isLimited: state.limitsAppends)
         }
         switch next {
         case .none: break
         case .other(let body): body()
-        case .append(let requests, let epoch): append(requests, epoch, on: loop)
+        case .append(let requests, let epoch, let isLimited): append(requests, epoch, isLimited: isLimited, on: loop)
         }
     }
 
-    private func append(_ requests: [AppendRequest], _ epoch: LeaderEpoch, on loop: any EventLoop) {
-        var plan = log.plan(requests.count, epoch: epoch, at: loop.now) { (requests[$0].batch, requests[$0].origin) }
+    private func append(_ requests: [AppendRequest], _ epoch: LeaderEpoch, isLimited: Bool, on loop: any EventLoop) {
+        var plan =
+            isLimited
+            ? planWithinLimits(requests, epoch, at: loop.now)
+            : log.plan(requests.count, epoch: epoch, at: loop.now) { (requests[$0].batch, requests[$0].origin) }
+        for index in 0..<requests.count where requests[index].batch.hasTtl {
+            ttlEnd.store(plan.endOffset.rawValue, ordering: .releasing)
+        }
         guard loop.interleavesSteps else {
             if write(&plan, for: requests, on: loop) { publish(plan, for: requests, on: loop) }
             return
@@ -206,6 +214,7 @@ extension AppendResult {
             case .fencedCoordinator: .rejected(.fencedCoordinatorEpoch)
             case .transactionIsOpen: .rejected(.transactionIsOpen)
             case .transactionIsUnknown: .rejected(.transactionIsUnknown)
+            case .noRoom: .rejected(.queueIsFull)
             }
     }
 }

@@ -57,6 +57,7 @@ extension Partition {
         let counted = countedEnd(policy)
         let leader = make(end, counted, highWatermark)
         log.beginEpoch(leader.epoch)
+        ttlEnd.store(end.rawValue, ordering: .releasing)
         // A later change of role has completed all parked requests.
         let begins = state.withLock { state in
             guard state.roleNumber == number else { return false }

@@ -7,7 +7,7 @@
 package import Basics
 package import Log
 import Records
-import Synchronization
+package import Synchronization
 
 /// A replica of a partition.
 package final class Partition: Sendable {
@@ -27,6 +27,10 @@ package final class Partition: Sendable {
     let state: Mutex<State>
     /// The high watermark, for reads without a lock. At least the log start offset, and at most the log end offset.
     let committedEnd: Atomic<Int64>
+    /// `ttlHeadersEnd`. Only the thread that has the append lane changes it, before the records are published.
+    let ttlEnd = Atomic<Int64>(0)
+    /// Whether a producer has sent a record with the header `martlet-ttl` to this process.
+    package let hasSeenTtl = Atomic(false)
 
     struct State: Sendable {
         var leader: PartitionLeader?
@@ -51,6 +55,9 @@ package final class Partition: Sendable {
         /// Parked DeleteRecords requests, which wait for the log start offsets of followers.
         var startWatchers: [Watcher] = []
         var nextWatcher: UInt64 = 0
+        var backlog: Backlog?
+        /// Whether the rules of `backlog` have a limit.
+        var limitsAppends = false
 
         /// Whether requests or other users wait for the lane.
         var hasMore: Bool { !queue.isEmpty || !laneWaiters.isEmpty }

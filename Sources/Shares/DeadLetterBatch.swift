@@ -22,6 +22,7 @@ struct DeadLetterBatch: Sendable {
     let deliveryCount: Int16
     let cause: DeadLetterCause
     let copiesRecords: Bool
+    let isCommittedOnly: Bool
     let bytesMax: Int
     let time: Timestamp
 
@@ -32,8 +33,10 @@ struct DeadLetterBatch: Sendable {
     }
 
     struct Encoded: Sendable {
-        var records: RecordsField
-        /// The last record with a letter in the batch.
+        /// Nil if none of the offsets has a record.
+        var records: RecordsField?
+        var count: Int
+        /// The last offset that needs no further letter.
         var last: Int64
         /// The first record whose letter has no content, since the topic takes no letter of its size.
         var omitted: Int64?
@@ -53,13 +56,19 @@ struct DeadLetterBatch: Sendable {
     private func encode() throws(StorageError) -> Encoded {
         let limit = min(bytesMax, DeadLetterBatch.bytesMax) - DeadLetterBatch.overhead
         var builder = RecordBatchBuilder()
-        var omitted: Int64?
+        var (omitted, count) = (Int64?.none, 0)
+        // What no member has had may be no record, but the end of a transaction, or part of an aborted one.
+        let mayBeNoRecord = deliveryCount == 0
         var (last, next) = (range.lowerBound, range.lowerBound)
         var contents: [Int64: Content] = [:]
         var readEnd = range.lowerBound
         while next <= range.upperBound {
-            if copiesRecords, next >= readEnd { (contents, readEnd) = try read(from: next) }
-            var content = contents[next] ?? Content(key: nil, value: nil, headers: [])
+            if copiesRecords || mayBeNoRecord, next >= readEnd { (contents, readEnd) = try read(from: next) }
+            guard contents[next] != nil || !mayBeNoRecord else {
+                (last, next) = (next, next + 1)
+                continue
+            }
+            var content = (copiesRecords ? contents[next] : nil) ?? Content(key: nil, value: nil, headers: [])
             var headers = content.headers + provenance(of: next)
             var size = RecordBatchBuilder.sizeMax(key: content.key, value: content.value, headers: headers)
             if size > bytesMax - DeadLetterBatch.overhead {
@@ -70,13 +79,12 @@ struct DeadLetterBatch: Sendable {
                 size = RecordBatchBuilder.sizeMax(key: nil, value: nil, headers: headers)
             }
             // The first letter may have all bytes that the topic allows.
-            guard next == range.lowerBound || builder.byteCount + size <= limit else { break }
+            guard count == 0 || builder.byteCount + size <= limit else { break }
             builder.append(timestamp: time, key: content.key, value: content.value, headers: headers)
-            last = next
-            next += 1
+            (last, next, count) = (next, next + 1, count + 1)
         }
-        let bytes = (try? builder.finish()) ?? .empty
-        return Encoded(records: .bytes(bytes), last: last, omitted: omitted.flatMap { $0 <= last ? $0 : nil })
+        let records = count == 0 ? nil : RecordsField.bytes((try? builder.finish()) ?? .empty)
+        return Encoded(records: records, count: count, last: last, omitted: omitted.flatMap { $0 <= last ? $0 : nil })
     }
 
     /// Reads the records of the batches from `offset` on, and returns the offset after them. The letters of deleted and damaged
@@ -96,7 +104,10 @@ struct DeadLetterBatch: Sendable {
             }
         }
         var contents: [Int64: Content] = [:]
-        for batch in batches {
+        let end = batches.last?.header.nextOffset ?? Offset(offset + 1)
+        let mayBeAborted = isCommittedOnly && batches.contains(where: \.header.isTransactional)
+        let aborted = mayBeAborted ? try log.abortedTransactions(in: Offset(offset)..<end) : []
+        for batch in batches where !batch.isVoid(by: aborted) {
             let content: RecordBatch
             do throws(StorageError) {
                 content = try batch.read()
@@ -106,10 +117,16 @@ struct DeadLetterBatch: Sendable {
             guard var reader = try? RecordReader(content, expansionLimit: .max) else { continue }
             while let record = try? reader.next() {
                 guard range.contains(record.offset.rawValue) else { continue }
-                contents[record.offset.rawValue] = Content(key: record.key, value: record.value, headers: record.headers)
+                contents[record.offset.rawValue] = Content(
+                    key: record.key, value: record.value, headers: record.headers.map(withoutTtl))
             }
         }
-        return (contents, batches.last?.header.nextOffset.rawValue ?? offset + 1)
+        return (contents, end.rawValue)
+    }
+
+    /// A dead letter does not expire, nor does the record when it is brought back.
+    private func withoutTtl(_ header: RecordHeader) -> RecordHeader {
+        header.key == RecordTraits.ttlHeader ? RecordHeader(key: "__dlq.errors.ttl", value: header.value) : header
     }
 
     private func provenance(of offset: Int64) -> [RecordHeader] {
@@ -117,6 +134,8 @@ struct DeadLetterBatch: Sendable {
             switch cause {
             case .rejected: "Offset rejected by client."
             case .tooManyDeliveries: "Offset delivery count exceeded the threshold."
+            case .expired: "Record expired."
+            case .overflow: "Queue exceeded its length limit."
             }
         return [
             ("topic", topic), ("partition", "\(partition)"), ("offset", "\(offset)"), ("group", groupId),

@@ -58,13 +58,15 @@ final class DeadLetters {
         let letters = DeadLetterBatch(
             log: partition.replica.log, range: next.range, topic: source, partition: partition.key.partition,
             groupId: partition.group.id, deliveryCount: next.deliveryCount, cause: next.cause,
-            copiesRecords: settings.copiesRecords,
+            copiesRecords: settings.copiesRecords, isCommittedOnly: settings.isCommittedOnly,
             bytesMax: destination.topic.configuration.messageBytesMax, time: context.node.wallClock)
         partition.runOnPool(letters.encoded) { encoded in
             switch encoded {
             case .success(let encoded):
                 if let offset = encoded.omitted { self.logOmission(offset, destination.topic.name) }
-                self.send(encoded.records, through: encoded.last, from: next.range.lowerBound, to: destination)
+                let range = next.range.lowerBound...encoded.last
+                guard let records = encoded.records else { return self.finish(.none, range, count: 0, destination.topic.name) }
+                self.send(records, for: range, count: encoded.count, to: destination)
             case .failure(let error): self.retry("\(error)")
             }
         }
@@ -136,7 +138,7 @@ final class DeadLetters {
         }
     }
 
-    private func send(_ records: RecordsField, through last: Int64, from first: Int64, to destination: Destination) {
+    private func send(_ records: RecordsField, for range: ClosedRange<Int64>, count: Int, to destination: Destination) {
         let request = ProduceRequest {
             $0.acks = -1
             $0.timeoutMs = 30_000
@@ -156,16 +158,16 @@ final class DeadLetters {
         context.peers.ask(destination.leader, request, .deadLetters, timeout: .seconds(40)) { [self, partition] response in
             guard !partition.isClosed else { return }
             let written = response?.responses.first?.partitionResponses.first
-            finish(written?.errorCode ?? .requestTimedOut, first...last, destination.topic.name)
+            finish(written?.errorCode ?? .requestTimedOut, range, count: count, destination.topic.name)
         }
     }
 
-    private func finish(_ code: ErrorCode, _ range: ClosedRange<Int64>, _ topic: String) {
+    private func finish(_ code: ErrorCode, _ range: ClosedRange<Int64>, count written: Int, _ topic: String) {
         switch code {
         case .none:
             isBusy = false
             (retryDelay, count, problem) = (DeadLetters.retryDelayMin, DeadLetters.countMax, nil)
-            partition.group.localGroups.counters.deadLetters += Int(range.upperBound - range.lowerBound + 1)
+            partition.group.localGroups.counters.deadLetters += written
             partition.handle(partition.window.finishDeadLetters(range, partition.moment))
         case .messageTooLarge where count > 1:
             count = max(1, Int(range.upperBound - range.lowerBound + 1) / 2)

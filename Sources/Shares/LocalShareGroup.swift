@@ -18,13 +18,6 @@ final class LocalShareGroup {
     let id: String
     unowned let localGroups: LocalShareGroups
     private(set) var settings: ShareDeliverySettings
-    /// What the settings follow from.
-    private struct SettingSources: Hashable {
-        var configurations: [[String: String]] = []
-        var shareVersion: Int16 = 0
-        var stateBytesMax: Int?
-    }
-    private var settingSources = SettingSources()
     var sessions = ShareSessions() {
         didSet { countSessions() }
     }
@@ -39,23 +32,18 @@ final class LocalShareGroup {
     init(_ id: String, _ localGroups: LocalShareGroups) {
         self.id = id
         self.localGroups = localGroups
-        let stateBytesMax = localGroups.states.topic?.configuration.messageBytesMax
-        settings = ShareDeliverySettings(id, localGroups.context.replicas, stateBytesMax: stateBytesMax)
+        settings = ShareDeliverySettings(id, localGroups.context.replicas, stateBytesMax: localGroups.stateBytesMax)
     }
 
     var context: LoopContext { localGroups.context }
     var loop: any EventLoop { localGroups.context.loop }
 
-    func updateView(_ view: ClusterView) {
-        let sources = SettingSources(
-            configurations: [view.image.configuration(.group, id)] + localGroups.configurations,
-            shareVersion: view.image.level(of: "share.version"),
-            stateBytesMax: localGroups.states.topic?.configuration.messageBytesMax)
-        if sources != settingSources {
-            settingSources = sources
-            settings = ShareDeliverySettings(id, context.replicas, stateBytesMax: sources.stateBytesMax)
+    /// Applies the view of the loop to the windows of `topic`; without one, to the settings and all windows.
+    func updateView(topic: Uuid? = nil) {
+        if topic == nil { settings = ShareDeliverySettings(id, context.replicas, stateBytesMax: localGroups.stateBytesMax) }
+        for key in partitions.keys.filter({ $0.topicId == topic ?? $0.topicId }).sorted() {
+            partitions[key]?.updateView(context.view)
         }
-        for key in partitions.keys.sorted() { partitions[key]?.updateView(view) }
         // A fetch may wait for a partition that is elsewhere now.
         serveParked()
     }
@@ -75,15 +63,22 @@ final class LocalShareGroup {
         do throws(PartitionError) {
             let replica = try context.replica(key.partition, of: topic)
             guard let epoch = replica.leaderEpoch else { return .refused(.notLeaderOrFollower) }
-            if let known = partitions[key], known.replica === replica, known.leaderEpoch == epoch { return .leader(known) }
-            partitions[key]?.close()
-            let made = SharePartitionLeader(self, key, replica, epoch)
-            partitions[key] = made
-            made.load()
-            return .leader(made)
+            let partition = leader(of: replica, in: epoch)
+            partition.wasAsked = true
+            return .leader(partition)
         } catch {
             return .refused(error.code)
         }
+    }
+
+    /// Returns the window of a partition that this node leads in `epoch`; a new one begins to read its state.
+    func leader(of replica: Partition, in epoch: LeaderEpoch) -> SharePartitionLeader {
+        let key = TopicIdPartition(replica.topicId, replica.id.partition)
+        if let known = partitions[key], known.replica === replica, known.leaderEpoch == epoch { return known }
+        let made = SharePartitionLeader(self, key, replica, epoch)
+        if let former = partitions.updateValue(made, forKey: key) { former.close() } else { localGroups.count(id, key.topicId, 1) }
+        made.load()
+        return made
     }
 
     private func isAllowed(_ topic: String, _ client: ShareClient) -> Bool {
@@ -99,8 +94,12 @@ final class LocalShareGroup {
     /// Gives the window up: another broker leads, the state was set from outside, or nobody needs it.
     func remove(_ partition: SharePartitionLeader) {
         guard partitions[partition.key] === partition else { return }
+        let hasFailed = !partition.isActive
         partition.close()
         partitions[partition.key] = nil
+        localGroups.count(id, partition.key.topicId, -1)
+        localGroups.kept.handleEnd(of: partition, hasFailed: hasFailed)
+        serveParked()
         endIfEmpty()
     }
 
@@ -111,7 +110,10 @@ final class LocalShareGroup {
         let member = request.client.memberId
         if request.opensSession { return open(request.client, demand.added) }
         guard request.closesSession else {
-            return try sessions.advance(member, epoch: request.epoch, adding: demand.added, removing: demand.removed)
+            let session = try sessions.advance(member, epoch: request.epoch, adding: demand.added, removing: demand.removed)
+            for key in demand.removed { partitions[key]?.takers.remove(session.holder) }
+            if !demand.removed.isEmpty { serveParked() }
+            return session
         }
         guard let session = sessions[member] else { throw ShareSessionError(code: .shareSessionNotFound) }
         return session
@@ -155,6 +157,9 @@ final class LocalShareGroup {
     }
 
     private func endIfEmpty() { if sessions.isEmpty, parked.isEmpty, partitions.isEmpty { localGroups.remove(self) } }
+
+    /// Compares the windows that no member uses with their stored states: the group may have been reset.
+    func verifyUnused() { if sessions.isEmpty { for key in partitions.keys.sorted() { partitions[key]?.verify() } } }
 
     // MARK: Acknowledgements
 

@@ -6,6 +6,7 @@
 package import Access
 import Basics
 import ClusterImage
+import Configuration
 package import Coordinators
 import Environment
 import Metadata
@@ -48,7 +49,14 @@ package final class LocalShareGroups {
     package let states: ShareStateClient
     package let starts: ShareStarts
     private(set) var groups: [String: LocalShareGroup] = [:]
+    /// For each topic the number of windows that each group has.
+    private var windowCounts: [Uuid: [String: Int]] = [:]
+    private(set) lazy var kept = KeptWindows(self)
     var counters = ShareCounters()
+    var losses = ShareLosses()
+    /// The size of a stored state, at most; nil while there is no topic for them.
+    private(set) var stateBytesMax: Int?
+    private var hasView = false
     /// The node stops: no request waits for records any more.
     package var isDraining = false
     /// Errors that are sent after a delay, with the timers of the delays, by connection.
@@ -60,6 +68,9 @@ package final class LocalShareGroups {
         states = ShareStateClient(context, coordinators)
         starts = ShareStarts(groups: groupCoordinators, states: states, logger: context.logger)
         loops.groups.set(self, in: context.loop)
+        context.onQueueChange = { [count = context.node.environment.loops.count] topicId in
+            for owner in (0..<count).map({ loops.groups[$0] }) { owner.confinement.post { owner.value.updateTopic(topicId) } }
+        }
     }
 
     /// Whether the cluster has share groups.
@@ -103,8 +114,26 @@ package final class LocalShareGroups {
 
     /// Tells what the records of a group wait for (`LocalShareGroup+Explanation`).
     package func explain(_ groupId: String, then: @escaping ([(name: String, value: String)]) -> Void) {
-        visit(groupId, { owner, finish in finish(owner.groups[groupId]?.explanation ?? []) }, then: then)
+        visit(
+            groupId,
+            { owner, finish in
+                owner.groups[groupId]?.verifyUnused()
+                owner.explain(groupId, by: owner.context.loop.now + .seconds(1), finish)
+            }, then: then)
     }
+
+    /// Waits until `deadline` for windows that read their states.
+    private func explain(_ groupId: String, by deadline: Instant, _ finish: @escaping ([(name: String, value: String)]) -> Void) {
+        kept.loadAtOnce(ofQueue: groupId)
+        let group = groups[groupId]
+        guard group?.partitions.values.contains(where: \.isReading) ?? false, context.loop.now < deadline, !isDraining else {
+            return finish((group?.explanation ?? []) + losses.explanation(of: groupId))
+        }
+        _ = context.loop.schedule(at: context.loop.now + .milliseconds(5)) { self.explain(groupId, by: deadline, finish) }
+    }
+
+    /// Whether the group belongs to this loop.
+    func owns(_ groupId: String) -> Bool { owner(of: groupId).confinement.isInside }
 
     private func owner(of groupId: String) -> Confined<LocalShareGroups> {
         loops.groups[Int(CoordinatorTopic.partition(of: groupId, count: context.node.environment.loops.count))]
@@ -132,7 +161,14 @@ package final class LocalShareGroups {
         return made
     }
 
-    func remove(_ group: LocalShareGroup) { groups[group.id] = nil }
+    func remove(_ group: LocalShareGroup) { if groups[group.id] === group { groups[group.id] = nil } }
+
+    /// Counts a window that a group has made or given up.
+    func count(_ groupId: String, _ topicId: Uuid, _ change: Int) {
+        let count = (windowCounts[topicId]?[groupId] ?? 0) + change
+        windowCounts[topicId, default: [:]][groupId] = count > 0 ? count : nil
+        if windowCounts[topicId]?.isEmpty ?? false { windowCounts[topicId] = nil }
+    }
 
     /// Whether another session may begin. The limit is for all loops together, since all members of a group are on one of them.
     var hasRoom: Bool {
@@ -159,18 +195,28 @@ package final class LocalShareGroups {
         }
     }
 
-    /// The dynamic configurations of all brokers and of this one.
-    private(set) var configurations: [[String: String]] = []
-
-    /// Applies the newer view of the loop.
+    /// Applies the newer view of the loop, to those groups and topics that it concerns.
     package func updateView() {
         let view = context.view
-        configurations = ["", "\(context.node.nodeId)"].map { view.image.configuration(.broker, $0) }
-        for group in groups.values.sorted(by: { $0.id < $1.id }) { group.updateView(view) }
+        let bytesMax = states.topic?.configuration.messageBytesMax
+        let hasNewDefaults = view.changes.hasClusterSettings || bytesMax != stateBytesMax
+        stateBytesMax = bytesMax
+        for id in hasNewDefaults ? groups.keys.sorted() : view.changes.groups { groups[id]?.updateView() }
+        let configured =
+            hasView ? view.changes.groups : view.image.configurations.keys.filter { $0.kind == .group }.map(\.name).sorted()
+        for id in configured { kept.updateGroup(id) }
+        for id in hasView ? view.changed.union(kept.lateTopics).sorted() : view.byId.keys.sorted() { updateTopic(id) }
+        hasView = true
         coordinators.driver.updateView()
     }
 
+    private func updateTopic(_ id: Uuid) {
+        for groupId in windowCounts[id]?.keys.sorted() ?? [] { groups[groupId]?.updateView(topic: id) }
+        kept.updateTopic(id)
+    }
+
     package func close() {
+        kept.isClosed = true
         for group in groups.values { group.close() }
         groups = [:]
         // A loop without connections of its own closes first, and those of others wait for these.

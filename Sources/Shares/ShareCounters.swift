@@ -3,6 +3,7 @@
 import Basics
 import Environment
 package import Monitoring
+import Operations
 import Replication
 
 extension ShareCounters {
@@ -22,8 +23,12 @@ extension LocalShareGroups {
     package var sample: LoopShares {
         var samples: [ShareSample] = []
         for group in groups.values { samples += group.samples }
-        return LoopShares(
+        var counters = counters
+        for cause in DeadLetterCause.allCases { counters.givenUp[cause.name] = losses.counts[cause] ?? 0 }
+        var shares = LoopShares(
             samples: samples, counters: counters, sessionCount: groups.values.reduce(0) { $0 + $1.sessions.count })
+        for (group, topic, count) in losses.failures(at: context.loop.now) { shares.failures[[group, topic], default: 0] += count }
+        return shares
     }
 }
 
@@ -32,13 +37,16 @@ extension LocalShareGroup {
     fileprivate var samples: [ShareSample] {
         var found: [String: ShareSample] = [:]
         for partition in partitions.values {
-            let (topic, counts) = (partition.replica.id.topic, partition.window.counts(at: loop.now))
+            let (topic, counts) = (partition.replica.id.topic, partition.window.counts)
             var sample = found[topic] ?? ShareSample(group: id, topic: topic)
             let records = [
-                "acquired": counts.acquired, "available": counts.available, "delayed": counts.delayed,
+                "acquired": counts.acquired, "available": counts.available + counts.fresh, "delayed": counts.delayed,
                 "archiving": counts.archiving,
             ]
             sample.records.merge(records, uniquingKeysWith: +)
+            if partition.isActive {
+                sample.waitingCount += Int(max(0, partition.readableEnd.rawValue - partition.window.passedOffset))
+            }
             sample.nextTry = max(sample.nextTry, partition.nextTry)
             if partition.deadLetters.isFailing { sample.unwrittenCount += counts.archiving }
             found[topic] = sample

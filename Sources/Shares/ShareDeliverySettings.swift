@@ -17,6 +17,8 @@ struct ShareDeliverySettings: Sendable {
     var copiesRecords = false
     /// Records that one member may have; nil for no limit.
     var memberMax: Int?
+    /// Whether one member gets all records of a partition.
+    var hasSingleActive = false
 
     /// `stateBytesMax` is the size of a stored state, at most.
     init(_ groupId: String, _ replicas: ReplicaService, stateBytesMax: Int?) {
@@ -44,6 +46,7 @@ struct ShareDeliverySettings: Sendable {
         window.isOrderedByKey = isTrue(text("martlet.share.key.order.enable"))
         window.hasPriorities = isTrue(text("martlet.share.priority.enable"))
         memberMax = wholeNumber(text("martlet.share.member.max.records")).flatMap { $0 > 0 ? $0 : nil }
+        hasSingleActive = isTrue(text(QueueConfiguration.singleActiveKey))
         copiesRecords = isTrue(text("errors.deadletterqueue.copy.record.enable"))
     }
 

@@ -90,7 +90,9 @@ final class ShareFetchOperation {
         var partitions: [SharePartitionLeader] = []
         for key in session.partitions where errors[key] == nil && deliveries[key] == nil {
             switch group.access(to: key, for: client) {
-            case .refused(let code): errors[key] = code
+            case .refused(let code):
+                errors[key] = code
+                group.partitions[key]?.takers.remove(session.holder)
             case .leader(let partition): partitions.append(partition)
             }
         }
@@ -128,6 +130,7 @@ final class ShareFetchOperation {
             if isDue { throw .failed(.notLeaderOrFollower) }
             return false
         }
+        partition.takers.see(session.holder, until: group.loop.now)
         guard budget.records > 0 else { return false }
         let delivery = try partition.deliver(to: session.holder, budget)
         partition.update()
@@ -174,7 +177,10 @@ final class ShareFetchOperation {
     private func park(_ partitions: [SharePartitionLeader]) {
         // `finishFetches` does not find a request that the pool has worked on until now.
         guard !group.localGroups.isDraining else { return finishReading() }
-        for partition in partitions { partition.watchGrowth() }
+        for partition in partitions {
+            partition.watchGrowth()
+            partition.takers.see(session.holder, until: deadline)
+        }
         guard case .reading = state else { return }
         state = .parked
         group.park(self)

@@ -65,14 +65,28 @@ extension SharePartitionLeader {
     /// Gives `holder` records within `budget`.
     func deliver(to holder: Int32, _ budget: ShareBudget) throws(ShareReadError) -> ShareDelivery {
         window.updateLogStart(replica.log.startOffset.rawValue)
-        guard !group.settings.window.needsTraits else { return try deliverInOrder(to: holder, budget) }
+        duties?.update()
+        readExpiries()
+        if handleDeadlines().isDeliverable { group.serveParked() }
+        guard let budget = share(of: holder, budget) else { return ShareDelivery() }
+        let avoided = avoided(holder)
+        let delivery =
+            try group.settings.window.needsTraits
+            ? deliverInOrder(to: holder, budget, avoiding: avoided) : deliverNext(to: holder, budget, avoiding: avoided)
+        if delivery.ranges.isEmpty, let error = traitsError.take() { throw .failed(error) }
+        return delivery
+    }
+
+    private func deliverNext(to holder: Int32, _ budget: ShareBudget, avoiding avoided: Int32?) throws(ShareReadError)
+        -> ShareDelivery
+    {
         let limits = ShareAcquireLimits(recordsMax: budget.records, batchSize: budget.batchSize, isExact: budget.isExact)
-        var selection = ShareSelection(limits, window.settings)
+        var selection = ShareSelection(limits, window.settings, avoiding: avoided)
         var delivery = ShareDelivery()
         var (next, reads) = (window.startOffset, 0)
         let (moment, limit) = (moment, readableEnd)
         while !selection.isComplete, reads < SharePartitionLeader.readsMax,
-            let (first, last) = window.deliverable(from: next, at: moment.now), first < limit.rawValue
+            let (first, last) = window.deliverable(from: next, avoiding: avoided), first < limit.rawValue
         {
             reads += 1
             let bytesLeft = budget.bytes - delivery.byteCount
@@ -102,11 +116,12 @@ extension SharePartitionLeader {
         switch state {
         case .loading: return 0
         case .failed, .closed: return count
-        case .active: break
+        case .active: readExpiries()
         }
+        guard traitsError == nil else { return count }
         var (next, reads, byteCount) = (window.startOffset, 0, 0)
         while byteCount < count, reads < SharePartitionLeader.readsMax,
-            let (first, last) = window.deliverable(from: next, at: loop.now), first < readableEnd.rawValue
+            let (first, last) = window.deliverable(from: next), first < readableEnd.rawValue
         {
             reads += 1
             let end = last.map { min(Offset($0 + 1), readableEnd) } ?? readableEnd
@@ -116,7 +131,8 @@ extension SharePartitionLeader {
             byteCount += batches.reduce(0) { $0 + $1.region.count }
             next = lastBatch.header.nextOffset.rawValue
         }
-        return byteCount
+        // The log has more, whose expiries are read when members have taken these.
+        return byteCount > 0 && window.expiriesEnd < readableEnd.rawValue ? count : byteCount
     }
 
     /// Reads batches that are in memory.

@@ -1,4 +1,4 @@
-// Delivery by the content of records: the pool reads keys and priorities before the records can be delivered.
+// Delivery by the content of records: the pool reads keys and priorities (`Queues/SharePartitionLeader+Expiry`) before the records can be delivered.
 
 import Basics
 import Bytes
@@ -12,13 +12,9 @@ import WireProtocol
 
 extension SharePartitionLeader {
     /// Gives `holder` the records that are next by key and priority.
-    func deliverInOrder(to holder: Int32, _ budget: ShareBudget) throws(ShareReadError) -> ShareDelivery {
-        readTraits()
-        let chosen = window.choose(max: budget.records, at: loop.now)
-        if chosen.isEmpty, let error = traitsError {
-            traitsError = nil
-            throw .failed(error)
-        }
+    func deliverInOrder(to holder: Int32, _ budget: ShareBudget, avoiding avoided: Int32?) throws(ShareReadError) -> ShareDelivery {
+        readKeys()
+        let chosen = window.choose(max: budget.records, avoiding: avoided)
         var delivery = ShareDelivery()
         var missing: Set<Int64> = []
         var index = 0
@@ -47,27 +43,8 @@ extension SharePartitionLeader {
     }
 
     /// Has the pool read the keys and priorities of the next records, if the window has room for them.
-    private func readTraits() {
-        let limit = readableEnd
-        guard !isReadingTraits, traitsError == nil else { return }
-        guard let next = window.nextTraits(at: loop.now), next < limit.rawValue else { return }
-        isReadingTraits = true
-        let count = max(window.room(at: loop.now), Int(window.endOffset - next))
-        let reader = TraitReader(
-            log: replica.log, range: Offset(next)..<limit, countMax: min(count, TraitReader.countMax),
-            isCommittedOnly: group.settings.isCommittedOnly)
-        runOnPool(reader.read) { [self] found in
-            isReadingTraits = false
-            switch found {
-            case .success(let found): window.add(found.records, through: found.last)
-            case .failure(let error):
-                // Members may still acknowledge the records that they have.
-                traitsError = if case .log(let error) = error { PartitionError(error).code } else { .corruptMessage }
-                context.logger.warning(
-                    "share", "cannot read the keys and priorities of records; the next fetch tries again",
-                    [("partition", "\(replica.id)"), ("reason", "\(error)")], atMostEvery: .seconds(10))
-            }
-            group.serveParked()
-        }
+    private func readKeys() {
+        guard let next = window.nextTraits, next <= window.expiriesEnd else { return }
+        readTraits(from: next, count: max(window.room, Int(window.endOffset - next)))
     }
 }

@@ -1,5 +1,5 @@
 // The driver of one window: reads its stored state, writes the changes, and calls it when a lock or a delay ends. `SharePartitionLeader+Delivery`
-// reads the records that members get, `DeadLetters` writes those that are given up.
+// reads the records that members get, `DeadLetters` writes those that are given up, and the folder `Queues` has expiry and length.
 //
 // Owner: the loop of the group.
 
@@ -14,6 +14,7 @@ import Monitoring
 import Operations
 import Replicas
 import Replication
+import Synchronization
 import WireProtocol
 
 final class SharePartitionLeader {
@@ -49,8 +50,16 @@ final class SharePartitionLeader {
     private var confirmedUntil = Instant(nanoseconds: .min)
     private var growth: Partition.WatchToken?
     lazy var deadLetters = DeadLetters(self)
-    /// Whether the pool reads keys and priorities.
+    /// Nil unless the topic names the group in `martlet.queue.groups`, or is its queue.
+    private(set) var duties: QueueDuties?
+    /// What the topic asks of share groups.
+    private(set) var queue = QueueConfiguration([:])
+    var takers = ShareTakers()
+    /// Whether a member has asked for the partition. Else the leader may only look whether the group reads it.
+    var wasAsked = false
+    /// Whether the pool reads what records say of themselves.
     var isReadingTraits = false
+    var hasReadTraits = false
     /// Why the pool could not read the next ones, until a member has got the error.
     var traitsError: ErrorCode?
 
@@ -63,14 +72,18 @@ final class SharePartitionLeader {
     init(_ group: LocalShareGroup, _ key: TopicIdPartition, _ replica: Partition, _ leaderEpoch: LeaderEpoch) {
         (self.group, self.key, self.replica, self.leaderEpoch) = (group, key, replica, leaderEpoch)
         window = SharePartition(startOffset: 0, stateEpoch: 0, group.settings.window)
+        if let topic = group.context.view.topic(key.topicId) { apply(topic) }
     }
 
     var context: LoopContext { group.context }
-    private var states: ShareStateClient { group.localGroups.states }
+    var states: ShareStateClient { group.localGroups.states }
     var loop: any EventLoop { group.loop }
     var moment: Moment { Moment(now: loop.now, wallClock: context.node.wallClock) }
-    private var stateKey: SharePartitionKey { SharePartitionKey(groupId: group.id, topicId: key.topicId, partition: key.partition) }
+    var stateKey: SharePartitionKey { SharePartitionKey(groupId: group.id, topicId: key.topicId, partition: key.partition) }
     var isClosed: Bool { if case .closed = state { true } else { false } }
+    var isActive: Bool { if case .active = state { true } else { false } }
+    /// Whether the stored state is being read.
+    var isReading: Bool { if case .loading = state { true } else { isVerifying } }
 
     // MARK: Stored state
 
@@ -81,20 +94,35 @@ final class SharePartitionLeader {
             guard !isClosed else { return }
             switch result {
             case .success(let stored): begin(with: stored)
+            case .failure(let error) where error.code == .invalidRequest && duties != nil: beginState()
             case .failure(let error) where error.code.endsWindow: fail(error.code)
             case .failure(let error):
                 // Members wait as for new records. Some clients end at an error of the coordinator.
                 logProblem(error.code)
-                _ = loop.schedule(at: loop.now + SharePartitionLeader.retryDelayMin) { [weak self] in
-                    if let self, !isClosed { load() }
-                }
+                loadLater()
             }
         }
     }
 
+    private func loadLater() {
+        _ = loop.schedule(at: loop.now + SharePartitionLeader.retryDelayMin) { [weak self] in
+            if let self, !isClosed { load() }
+        }
+    }
+
+    /// Begins the state of a group that must do the records, and that no member has joined yet.
+    private func beginState() {
+        states.initialize(stateKey, stateEpoch: ShareState.firstEpoch, startOffset: nil) { [self] code in
+            guard !isClosed else { return }
+            if code.isError { loadLater() } else { load() }
+        }
+    }
+
     private func fail(_ code: ErrorCode) {
-        logProblem(code)
         state = .failed(code)
+        group.localGroups.kept.finishLoading(stateKey)
+        guard wasAsked, !group.sessions.isEmpty else { return group.remove(self) }
+        logProblem(code)
         group.serveParked()
     }
 
@@ -105,13 +133,17 @@ final class SharePartitionLeader {
     }
 
     private func begin(with stored: ShareState) {
-        guard let start = stored.startOffset else { return findStart(stored.stateEpoch) }
+        guard let start = stored.startOffset else {
+            return duties == nil && !wasAsked ? fail(.invalidRequest) : findStart(stored.stateEpoch)
+        }
         activate(SharePartition(stored, startOffset: start, group.settings.window, moment))
     }
 
     private func activate(_ window: SharePartition) {
         self.window = window
+        self.window.forgetExpiries()
         state = .active
+        group.localGroups.kept.finishLoading(stateKey)
         update()
         group.serveParked()
     }
@@ -121,7 +153,8 @@ final class SharePartitionLeader {
         let finish = { (offset: Offset) in
             self.activate(SharePartition(startOffset: offset.rawValue, stateEpoch: stateEpoch, self.group.settings.window))
         }
-        switch group.settings.start {
+        // A group that must do the records passes over none.
+        switch duties == nil ? group.settings.start : .earliest {
         case .earliest: finish(replica.log.startOffset)
         case .latest: finish(replica.highWatermark)
         case .age(let age):
@@ -179,6 +212,7 @@ final class SharePartitionLeader {
     ) {
         guard case .active = state else { return completion(ShareResult(.unknownTopicOrPartition)) }
         window.updateLogStart(replica.log.startOffset.rawValue)
+        for holder in holders { takers.seeAgain(holder, at: loop.now) }
         do throws(ShareAcknowledgeError) {
             guard try window.acknowledge(acknowledgements, by: holders, moment) else { return completion(ShareResult(.none)) }
             for acknowledgement in acknowledgements { group.localGroups.counters.count(acknowledgement) }
@@ -191,17 +225,29 @@ final class SharePartitionLeader {
 
     func release(_ holder: Int32) {
         guard !isClosed else { return }
-        handle(window.release(holder, moment))
+        takers.remove(holder)
+        var returned = window.release(holder, moment)
+        // Records may have waited for this member.
+        returned.isDeliverable = true
+        handle(returned)
     }
 
     func handle(_ returned: SharePartition.Returned) {
+        for records in returned.givenUp { group.localGroups.losses.record(records, of: self) }
         update()
-        if returned.isDeliverable { group.serveParked() }
+        if returned.isDeliverable || group.settings.hasSingleActive { group.serveParked() }
     }
 
-    /// Begins what the state of the window asks for: a write, a timer, dead letters.
+    /// Begins what the state of the window asks for: a write, a timer, dead letters, a read of expiries.
     func update() {
         guard case .active = state else { return }
+        if isKept {
+            // Before the log is looked at, so that no record is missed.
+            watchGrowth()
+            window.updateLogStart(replica.log.startOffset.rawValue)
+            duties?.update()
+            readExpiries()
+        }
         write()
         arm()
         deadLetters.begin()
@@ -267,10 +313,16 @@ final class SharePartitionLeader {
     private func expire() {
         timer = nil
         guard case .active = state else { return }
+        handle(handleDeadlines())
+        group.removeIfUnused(self)
+    }
+
+    /// Ends the locks and delays that are over, and gives up the records that have expired.
+    func handleDeadlines() -> SharePartition.Returned {
+        guard let deadline = window.nextDeadline, deadline <= loop.now else { return SharePartition.Returned() }
         let returned = window.expire(moment)
         group.localGroups.counters.expired += returned.lostCount
-        handle(returned)
-        group.removeIfUnused(self)
+        return returned
     }
 
     /// Wakes the fetches of the group when the log has more records than now.
@@ -278,31 +330,54 @@ final class SharePartitionLeader {
         guard growth == nil, !isClosed else { return }
         let owner = Confined(self, to: loop)
         let grown: @Sendable () -> Void = {
-            owner.confinement.post {
-                guard !owner.value.isClosed else { return }
-                owner.value.growth = nil
-                owner.value.group.serveParked()
-            }
+            owner.confinement.post { owner.value.handleGrowth() }
         }
         growth = replica.watch(above: replica.highWatermark, notify: grown)
         if growth == nil { grown() }
     }
 
+    private func handleGrowth() {
+        guard !isClosed else { return }
+        growth = nil
+        group.serveParked()
+        guard isKept else { return }
+        update()
+        group.removeIfUnused(self)
+    }
+
     // MARK: End
 
     func updateView(_ view: ClusterView) {
-        guard replica.leaderEpoch == leaderEpoch, view.topic(key.topicId)?.replicas[key.partition] === replica else {
+        guard replica.leaderEpoch == leaderEpoch, let topic = view.topic(key.topicId), topic.replicas[key.partition] === replica
+        else {
             return group.remove(self)
         }
         window.settings = group.settings.window
+        apply(topic)
         update()
+        group.removeIfUnused(self)
     }
+
+    private func apply(_ topic: TopicView) {
+        if topic.configuration.queue.ttl != queue.ttl { window.forgetExpiries() }
+        queue = topic.configuration.queue
+        guard queue.groups(ofTopic: topic.name).contains(group.id) else {
+            duties?.close()
+            duties = nil
+            return
+        }
+        duties = duties ?? QueueDuties(self)
+        duties?.applySettings()
+    }
+
+    /// Whether the window has work when no member is there: records expire, or the group must do them.
+    var isKept: Bool { duties != nil || queue.ttl != nil || replica.hasSeenTtl.load(ordering: .relaxed) }
 
     /// Whether the window can be removed, since members are gone and the stored state says all.
     func mayEnd() -> Bool {
-        guard isIdle else { return false }
+        guard isIdle, !(isKept && isReading) else { return false }
         passMarkers()
-        return isIdle
+        return isIdle && !(isKept && isActive && replica.hasRecords)
     }
 
     /// Passes over what the log has behind the last record that is done, if it is nothing for members, such as the end of a transaction.
@@ -318,13 +393,15 @@ final class SharePartitionLeader {
     /// Whether the window has nothing that is not in the stored state.
     private var isIdle: Bool {
         guard case .active = state else { return true }
-        let counts = window.counts(at: loop.now)
+        let counts = window.counts
         return !window.isWriting && !window.needsWrite && counts.acquired + counts.delayed + counts.archiving == 0
     }
 
     func close() {
         guard !isClosed else { return }
         state = .closed
+        duties?.close()
+        group.localGroups.kept.finishLoading(stateKey)
         if let timer { loop.cancel(timer.token) }
         timer = nil
         if let growth { replica.unwatch(growth) }

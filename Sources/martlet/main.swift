@@ -11,7 +11,8 @@ var cluster = ClusterCommand.spec
 cluster.subcommands += [TryCommand.spec, ClusterImageCommand.spec]
 // In the order of the help.
 let commands = CommandTable([
-    BrokerCommand.spec, ProduceCommand.spec, ConsumeCommand.spec, WorkCommand.spec, TopicCommand.spec, GroupCommand.spec,
+    BrokerCommand.spec, ProduceCommand.spec, ConsumeCommand.spec, WorkCommand.spec, QueueCommand.spec, TopicCommand.spec,
+    GroupCommand.spec,
     OffsetsCommand.spec, DeadLetterCommand.spec,
     cluster, UserCommand.spec, TokenCommand.spec, AccessCommand.spec, QuotaCommand.spec, TransactionCommand.spec,
     ProfileCommand.spec, DoctorCommand.spec, BenchCommand.spec,

@@ -75,6 +75,25 @@ import WireProtocol
         }
     }
 
+    @Test func `queues are placed on brokers that know them, or refused with the names of the others`() throws {
+        let node = try FakeVoter(Self.older)
+        try withBroker(Peer.controllerSettings) { broker in
+            try broker.registerOthers([9], port: node.port, martletVersion: 1)
+            let peer = try Peer(port: broker.clientPort)
+            func create(_ name: String, replicas: Int16) throws -> CreateTopicsResponse.CreatableTopicResult {
+                var topic = CreateTopicsRequest.CreatableTopic {
+                    ($0.name, $0.numPartitions, $0.replicationFactor) = (name, -1, replicas)
+                }
+                topic.configs = [CreateTopicsRequest.CreatableTopicConfig { ($0.name, $0.value) = ("martlet.queue", "true") }]
+                return try #require(
+                    try peer.call(CreateTopicsRequest { ($0.timeoutMs, $0.topics) = (30_000, [topic]) }, version: 5).topics.first)
+            }
+            #expect(
+                try create("two", replicas: 2).errorMessage?.hasPrefix("Broker 9 runs Apache Kafka or an older release") == true)
+            for name in ["a", "b", "c", "d", "e", "f"] { #expect(try create(name, replicas: 1).errorCode == .none) }
+        }
+    }
+
     @Test func `nodes of Apache Kafka have transactions and share groups`() throws {
         let node = try FakeVoter(Self.kafka)
         try withBroker(Peer.controllerSettings) { broker in

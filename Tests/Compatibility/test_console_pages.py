@@ -154,6 +154,14 @@ def test_dead_letters_can_be_deleted(shop):  # noqa: F811
     assert run(shop, "consume", "orders.dlq", "--offset", "start", "-e") == "a later one\n"
 
 
+def test_queues_show_their_messages_by_state(make_broker):
+    broker = make_broker(SETTING)
+    run(broker, "queue", "create", "jobs", "--dead-letters", "--max-records", "7")
+    run(broker, "queue", "publish", "jobs", input="job\n" * 10)
+    assert all(word in page(broker, "queues") for word in ("Ready", "Unacked", "Delayed", "Dead letters"))
+    until(lambda: re.search(r">jobs<.*>7<.*>0<.*>0<.*dlq.queue.jobs\">3<", page(broker, "queues"), re.DOTALL))
+
+
 # Clients
 
 def test_the_connections_of_nodes_stand_aside(shop):  # noqa: F811

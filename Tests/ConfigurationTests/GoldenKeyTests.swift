@@ -104,14 +104,14 @@ private enum Golden {
 
     @Test func `describes the topic keys that Kafka describes, and our own`() throws {
         let whole = try #require(try Golden.resources().first { $0.resourceType == 2 && $0.configs.count > 30 })
-        let ours = Set(KeyTable.topic.keys.map(\.name).filter { !$0.hasPrefix("internal.") })
+        let ours = Set(KeyTable.topic.keys.filter { !$0.isListedOnlyIfSet }.map(\.name))
         #expect(ours == Set(whole.configs.map(\.name) + ["durability"]))
     }
 
     @Test func `describes the group keys that Kafka describes, and our own`() throws {
         let whole = try #require(try Golden.resources().first { $0.resourceType == 32 })
         let ours = KeyTable.group.keys.filter(\.isAddition).map(\.name)
-        #expect(Set(KeyTable.group.keys.map(\.name)) == Set(whole.configs.map(\.name) + ours) && ours.count == 8)
+        #expect(Set(KeyTable.group.keys.map(\.name)) == Set(whole.configs.map(\.name) + ours) && ours.count == 9)
     }
 
     @Test func `reads the settings of a real node, with its listeners, logins and access rules`() throws {

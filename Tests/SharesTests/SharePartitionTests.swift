@@ -29,7 +29,7 @@ final class WindowHarness {
         let limits = ShareAcquireLimits(recordsMax: count, batchSize: batchSize, isExact: isExact)
         var selection = ShareSelection(limits, window.settings)
         var next = window.startOffset
-        while !selection.isComplete, let (first, last) = window.deliverable(from: next, at: now) {
+        while !selection.isComplete, let (first, last) = window.deliverable(from: next) {
             let end = last ?? first + Int64(count) - 1
             let rest = batches.drop { $0.last < first }
             // A log gives at least one batch, however far it is.
@@ -322,7 +322,7 @@ final class WindowHarness {
     @Test func `nobody gets a record before the start is stored`() {
         let harness = WindowHarness()
         harness.window = SharePartition(startOffset: 5, stateEpoch: 1, ShareSettings())
-        #expect(harness.fetch(1) == [] && harness.window.choose(max: 1, at: harness.now) == [])
+        #expect(harness.fetch(1) == [] && harness.window.choose(max: 1) == [])
         #expect(harness.store(isStored: false)?.startOffset == 5)
         #expect(harness.fetch(1) == [])
         #expect(harness.store()?.startOffset == 5)
@@ -356,7 +356,7 @@ final class WindowHarness {
         for holder in Int32(1)...2000 where harness.window.startOffset < 500 {
             let taken: [ShareAcquiredRange]
             if hasPriorities {
-                let chosen = harness.window.choose(max: 500, at: harness.now)
+                let chosen = harness.window.choose(max: 500)
                 taken = harness.window.acquire(chosen, missing: [], for: holder, harness.moment)
             } else {
                 taken = harness.take(holder)

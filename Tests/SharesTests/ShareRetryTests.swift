@@ -52,13 +52,13 @@ import Testing
     private func ordered(_ change: (inout ShareSettings) -> Void) -> WindowHarness { WindowHarness(change) }
 
     private func take(_ harness: WindowHarness, _ holder: Int32, max count: Int = 10) -> [Int64] {
-        let chosen = harness.window.choose(max: count, at: harness.now)
+        let chosen = harness.window.choose(max: count)
         return harness.window.acquire(chosen, missing: [], for: holder, harness.moment).flatMap { Array($0.first...$0.last) }
     }
 
     @Test func `records with one key are delivered one after the other`() throws {
         let harness = ordered { $0.isOrderedByKey = true }
-        #expect(harness.window.nextTraits(at: harness.now) == 0)
+        #expect(harness.window.nextTraits == 0)
         harness.window.add((0..<6).map { RecordTraits(offset: $0, key: [1, 1, 2, 0, 0, 1][Int($0)]) }, through: 5)
         #expect(take(harness, 1) == [0, 2, 3, 4])
         #expect(take(harness, 2) == [])

@@ -185,6 +185,6 @@ import WireProtocol
             #expect(states.write(write.batches, start: write.startOffset, complete: write.completeCount) == .done)
             _ = members.window.finishWrite(isStored: true, members.moment)
         }
-        #expect(members.window.counts(at: members.now).delayed == settings.unfinishedMax)
+        #expect(members.window.counts.delayed == settings.unfinishedMax)
     }
 }

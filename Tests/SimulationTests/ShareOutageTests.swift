@@ -1,4 +1,4 @@
-// Work queues whose brokers cannot reach each other, see `ShareOutage`.
+// Work queues whose brokers cannot reach each other, see `ShareOutage` and `QueueWorld`.
 
 import Simulation
 import Testing
@@ -6,6 +6,11 @@ import Testing
 @Suite struct ShareOutageTests {
     @Test(arguments: 1..<10) func `a queue loses no job in an outage, and repeats none that is done`(seed: UInt64) {
         let outcome = ShareOutage.run(seed: seed)
+        #expect(outcome.violations.isEmpty, "seed \(seed): \(outcome.violations.first ?? "")")
+    }
+
+    @Test(arguments: 1...12) func `a queue keeps its word while its brokers fail`(seed: UInt64) {
+        let outcome = QueueWorld.run(seed: seed)
         #expect(outcome.violations.isEmpty, "seed \(seed): \(outcome.violations.first ?? "")")
     }
 }

@@ -19,7 +19,7 @@ import Testing
             "Metadata", "Replicas",
             "Serving", "Administration",
             "Broker", "Monitoring", "Http", "Console", "Admin",
-            "Client", "Records", "Channel", "Commands", "martlet", "MartletClient", "Shares", "Listeners", "Amqp",
+            "Client", "Records", "Channel", "Commands", "martlet", "MartletClient", "Shares", "Listeners", "Amqp", "Operations",
         ],
         "Glibc": ["Reactor", "Http"],
     ]

@@ -133,9 +133,9 @@ extension Admin {
         }
     }
 
-    /// Returns the entries `keys` of several topics or groups by their names.
+    /// Returns the entries `keys` of several topics or groups by their names; all entries without `keys`. All owners must be of one broker.
     package func configs(
-        _ owners: [ConfigResource], keys: [String],
+        _ owners: [ConfigResource], keys: [String]?,
         completion: @escaping (Result<[String: [ConfigEntry]], ClientError>) -> Void
     ) {
         guard !owners.isEmpty else { return completion(.success([:])) }
@@ -148,7 +148,7 @@ extension Admin {
                 }
             }
         }
-        retrying(request, to: { _ in .any }) {
+        retrying(request, to: { _ in owners[0].destination }) {
             $0.results.first?.errorCode
         } completion: { result in
             completion(

@@ -15,7 +15,8 @@ package struct ShareOffset: Hashable, Sendable {
 
 extension Admin {
     /// Returns a share group with its members.
-    func describeShareGroup(_ link: CoordinatorClient, completion: @escaping (Result<DescribedGroup, ClientError>) -> Void) {
+    package func describeShareGroup(_ link: CoordinatorClient, completion: @escaping (Result<DescribedGroup, ClientError>) -> Void)
+    {
         let request = ShareGroupDescribeRequest { $0.groupIds = [link.key] }
         let code: (ShareGroupDescribeResponse) -> ErrorCode = { $0.groups.first?.errorCode ?? .none }
         link.send(request, deadline: deadline, code: code) { result in

@@ -68,6 +68,8 @@ package struct DeadLetter: Sendable {
             let count = deliveryCount.map { $0 == "1" ? "once" : "\($0) times" } ?? "as often as its limit allows"
             return "\(group) got it \(count), and never finished it"
         case DeadLetter.rejection: return "a member of \(group) rejected it"
+        case "Record expired.": return "it expired before \(group) had done it"
+        case "Queue exceeded its length limit.": return "it was the oldest when the queue was full"
         default: return reason
         }
     }

@@ -34,6 +34,12 @@ package struct ShareRecords: Hashable, Sendable {
     package var problem: String?
     /// Why members get no records that nobody has had, though there are some; nil if they get them.
     package var standstill: String?
+    /// The only member that gets records, in a group that has one.
+    package var active: String?
+    /// For each cause a text on the records that were given up without dead letters.
+    package var losses: [String] = []
+    /// Whether a leader has counted the records. Else only `losses` says something.
+    package var isCounted = false
 }
 
 extension Admin {
@@ -47,8 +53,8 @@ extension Admin {
 }
 
 extension ShareRecords {
-    /// Reads the entries `partition.NAME`, `oldest.NAME`, `problem.NAME` and `standstill.NAME`. Others are of later versions.
-    fileprivate static func all(_ entries: [ConfigEntry]) -> [ShareRecords] {
+    /// Reads the entries `partition.NAME`, `oldest.NAME`, `problem.NAME`, `standstill.NAME`, `active.NAME` and `lost.NAME`. Others are of later versions.
+    static func all(_ entries: [ConfigEntry]) -> [ShareRecords] {
         var found: [TopicPartition: ShareRecords] = [:]
         for entry in entries {
             guard let dot = entry.name.firstIndex(of: "."), let dash = entry.name.lastIndex(of: "-"), dot < dash,
@@ -61,15 +67,26 @@ extension ShareRecords {
             case "oldest": found[partition, default: ShareRecords(partition: partition)].oldest = Oldest(parts)
             case "problem": found[partition, default: ShareRecords(partition: partition)].problem = entry.value
             case "standstill": found[partition, default: ShareRecords(partition: partition)].standstill = entry.value
+            case "active": found[partition, default: ShareRecords(partition: partition)].active = entry.value
+            case "lost": found[partition, default: ShareRecords(partition: partition)].addLoss(parts)
             default: continue
             }
         }
         return Array(found.values)
     }
 
+    private mutating func addLoss(_ parts: [String]) {
+        guard parts.count >= 4, let count = Int(parts[1]) else { return }
+        let causes = ["failed": "after \(parts[2]) deliveries", "expired": "by expiry", "overflow": "since the queue was full"]
+        let (subject, offsets) = count == 1 ? ("1 record was", "offset") : ("\(count) records were", "the last at offsets")
+        losses.append(
+            "\(subject) given up \(causes[parts[0]] ?? "as \(parts[0])") without a dead letter (\(offsets) \(parts[3]))".printable)
+    }
+
     private mutating func setCounts(_ parts: [String]) {
         let numbers = parts.map { Int($0) ?? 0 }
         guard numbers.count >= 7 else { return }
+        isCounted = true
         waiting = max(0, numbers[2] - numbers[1])
         (acquired, available, delayed, archiving) = (numbers[3], numbers[4], numbers[5], numbers[6])
     }

@@ -64,6 +64,12 @@ private struct MetricCheck: Sendable {
             metric: "martlet_share_unwritten_dead_letters", severity: .warning, kind: ClusterProblem.unwrittenLetters,
             subject: "group {group}", text: "has {value} record{s} of topic {topic} whose dead letter{s} cannot be written",
             remedy: "`martlet group explain {group}` says why"),
+        MetricCheck(
+            metric: "martlet_share_failed_without_dead_letters", severity: .warning, kind: "lost-jobs", subject: "group {group}",
+            text: "has given up {value} record{s} of topic {topic} after the last delivery, and has no topic for dead letters",
+            remedy:
+                "`martlet group explain {group}` names them; `martlet group set {group} errors.deadletterqueue.topic.name=dlq.NAME` keeps the next"
+        ),
     ]
 
     /// Returns `text` with the values of `metric` for the words in braces, in a command as words of a shell.

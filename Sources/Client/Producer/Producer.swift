@@ -161,7 +161,9 @@ package final class Producer {
             return releaseMemory(charge) { report?(.failure(.invalid(reason))) }
         }
         let queue = topic.queues[Int(number)]
-        if let open = queue.open, open.recordCount > 0, open.builder.byteCount + charge > topic.batchBytes {
+        if let open = queue.open, open.recordCount > 0,
+            open.builder.byteCount + charge > topic.batchBytes || open.recordCount >= settings.batchRecords
+        {
             close(queue)
         }
         if queue.isIdle { active.append(queue) }

@@ -20,6 +20,8 @@ package struct ProducerSettings: Sendable {
     package var compressionLevel: Int?
     /// Batch size before compression. A larger record has a batch of its own.
     package var batchBytes = 256 << 10
+    /// Records of a batch, at most.
+    package var batchRecords = Int.max
     /// Time that a batch that is not full waits for more records.
     package var linger = Duration.milliseconds(5)
     /// Limit of Produce requests in flight for each broker. With idempotence, up to 5 keep their order.

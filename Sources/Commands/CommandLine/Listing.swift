@@ -55,7 +55,7 @@ extension TextTable {
 extension Json {
     package func print() throws { try TextTable.printText(text + "\n") }
 
-    fileprivate var cell: String {
+    var cell: String {
         switch self {
         case .string(let text), .number(let text): text
         case .array(let items) where !items.isEmpty: items.map(\.cell).joined(separator: ",")

@@ -35,6 +35,7 @@ enum GroupExplain {
             session.printDiagnostic("group \(name) is \(history.type), \(history.state)\(history.isPaused ? ", paused" : "")")
             var watch = GroupWatch(session, session.link(to: name))
             if let note = GroupListing.note(try watch.fetchLag()) { session.printDiagnostic(note) }
+            if history.type == "share" { for note in try session.shareReport(of: name).notes { session.printDiagnostic(note) } }
         }
         return 0
     }

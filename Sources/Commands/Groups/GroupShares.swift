@@ -3,6 +3,7 @@
 
 import Basics
 import Client
+import Configuration
 import Environment
 
 struct ShareReport {
@@ -13,7 +14,8 @@ struct ShareReport {
     /// One line for each partition with unfinished records, and for the dead letters.
     var notes: [String] {
         var notes = records.compactMap { records -> String? in
-            let texts = [records.countText, records.oldest?.text, records.problem, records.standstill].compactMap { $0 }
+            let texts =
+                [records.countText, records.oldest?.text, records.problem, records.standstill].compactMap { $0 } + records.losses
             return texts.isEmpty ? nil : "\(records.partition): \(texts.joined(separator: "; "))"
         }
         if let deadLetters, deadLetters.count > 0 {
@@ -29,6 +31,7 @@ struct ShareReport {
                 ("acquired", .int(records.acquired)), ("available", .int(records.available)), ("delayed", .int(records.delayed)),
                 ("archiving", .int(records.archiving)), ("oldest", records.oldest?.document ?? .null),
                 ("problem", .optional(records.problem)), ("standstill", .optional(records.standstill)),
+                ("lost", .array(records.losses.map(Json.string))),
             ])
         }
         let dead = deadLetters.map { Json.object([("topic", .string($0.topic)), ("waiting", .int($0.count))]) }
@@ -77,5 +80,24 @@ extension Session {
             report.deadLetters = (name, (try? DeadLetterTopic(name, self).waitingCount) ?? 0)
         }
         return report
+    }
+
+    /// The number of records in each of `topics` that a share group has not begun to read, and need not do. Errors cost only the numbers.
+    func recordsBefore(group: String, of topics: [String]) -> [(topic: String, count: Int64)] {
+        let link = link(to: group)
+        let offsets: [ShareOffset] = (try? admin { $0.shareOffsets(link.value, completion: $1) }) ?? []
+        let named = (try? values(of: "martlet.queue.groups", for: topics.map { .topic($0) })) ?? [:]
+        let new = topics.filter { topic in
+            !offsets.contains { $0.partition.topic == topic && $0.start >= .zero } && !splitList(named[topic] ?? "").contains(group)
+        }
+        guard !new.isEmpty, let known: [TopicInfo] = try? admin({ $0.describeTopics(new, completion: $1) }) else { return [] }
+        return known.compactMap { topic in
+            let specs = topic.partitions.flatMap {
+                [(TopicPartition(topic.name, $0.partition), OffsetSpec.start), (TopicPartition(topic.name, $0.partition), .end)]
+            }
+            let found: [FoundOffset] = (try? admin { $0.listOffsets(specs, readsCommitted: false, completion: $1) }) ?? []
+            let count = found.reduce(0) { $0 + $1.offset.rawValue * ($1.spec == .end ? 1 : -1) }
+            return count > 0 && found.allSatisfy { $0.error == nil } ? (topic.name, count) : nil
+        }
     }
 }

@@ -58,11 +58,14 @@ final class ProduceJob {
     /// The number of lines without the key separator, and the tag of the first one.
     private var keyless = (count: 0, first: 0)
 
-    init(_ arguments: Arguments, isImport: Bool = false) throws {
+    init(_ arguments: Arguments, isImport: Bool = false, queue: (topic: String, batchRecords: Int)? = nil) throws {
         self.arguments = arguments
         self.isImport = isImport
         var positional = arguments.positional
-        if let named = arguments.value("-t") {
+        if let queue {
+            topic = queue.topic
+            positional.removeFirst()
+        } else if let named = arguments.value("-t") {
             topic = named
         } else {
             topic = try arguments.required(0, "TOPIC")
@@ -73,7 +76,9 @@ final class ProduceJob {
         delimiter = try arguments.delimiter()
         maker = try arguments.recordMaker()
         if isImport { maker.readsJson = true }
-        settings = try arguments.producerSettings()
+        var settings = try arguments.producerSettings()
+        settings.batchRecords = queue?.batchRecords ?? .max
+        self.settings = settings
         report = try arguments.value("--report").map { try RecordFormat($0) }
         session = try Session(arguments)
     }

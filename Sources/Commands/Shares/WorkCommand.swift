@@ -31,6 +31,7 @@ package enum WorkCommand {
         options: options,
         examples: [
             ("martlet work mails -g senders --exec 'sendmail -t'", "send each record as a mail"),
+            ("martlet work queue.jobs --exec ./job", "work on the queue jobs of martlet queue"),
             ("martlet work images -g thumbs --exec ./resize --parallel 4", "work on four records at once"),
             ("martlet work jobs -g workers --from-beginning -n 10", "print ten records that no other worker has, and finish them"),
         ],
@@ -38,7 +39,7 @@ package enum WorkCommand {
 
     private static let options = [
         OptionSpec("-t", "--topic", value: "TOPIC", "A topic, like the argument. May be repeated."),
-        OptionSpec("-g", "-G", "--group", value: "GROUP", "The share group. Required."),
+        OptionSpec("-g", "-G", "--group", value: "GROUP", "The share group. A queue, such as queue.jobs, has its own."),
         OptionSpec("--exec", value: "COMMAND", "Run this command of the shell for each record."),
         OptionSpec("--parallel", "-j", value: "N", "Number of commands that run at once. Default: 1."),
         OptionSpec("--time-limit", value: "TIME", "End a command that runs longer. Its record is delivered again. Default: 1h."),

@@ -48,6 +48,7 @@ final class WorkJob {
     private let parallel: Int
     private let count: Int?
     private let timeLimit: Duration
+    private let idleTime: Duration?
     private let printer: RecordPrinter
     private let events = WaitingQueue<Event>()
     private var consumer: Confined<ShareConsumer>?
@@ -62,17 +63,22 @@ final class WorkJob {
     /// Why the worker ends early.
     private var failure: Failure?
 
-    init(_ arguments: Arguments) throws {
+    /// With `queue` the job takes `count` records of that topic, and ends if they do not come.
+    init(_ arguments: Arguments, queue: (topic: String, count: Int)? = nil) throws {
         self.arguments = arguments
+        idleTime = try arguments.duration("--idle") ?? (queue == nil ? nil : .seconds(5))
         command = arguments.value("--exec")
         parallel = try arguments.int("--parallel", in: 1...1000) ?? 1
-        count = try arguments.int("-n", in: 1...Int.max)
+        count = try queue?.count ?? arguments.int("-n", in: 1...Int.max)
         timeLimit = try arguments.duration("--time-limit") ?? .seconds(3600)
         printer = RecordPrinter(try arguments.recordFormat(), isJson: try arguments.wantsJson())
-        guard let group = arguments.value("-g"), !group.isEmpty else {
-            throw UsageError(description: "-g is missing: the name of the share group")
+        let topics = try queue.map { [$0.topic] } ?? arguments.names(or: "-t")
+        let isQueue = queue != nil || (topics.count == 1 && topics[0].hasPrefix(QueueReport.prefix))
+        guard let group = arguments.value("-g") ?? (isQueue ? topics[0] : nil), !group.isEmpty else {
+            throw UsageError(
+                description: "-g is missing: the name of the share group. Only a queue, such as queue.jobs, has its own")
         }
-        var settings = ShareConsumerSettings(group: group, topics: try arguments.names(or: "-t"))
+        var settings = ShareConsumerSettings(group: group, topics: topics)
         if command != nil {
             // No record waits behind a program while another worker is free.
             settings.recordsMax = min(parallel, count ?? parallel)
@@ -95,9 +101,9 @@ final class WorkJob {
             if case .failure(.refused(.unknownTopicOrPartition, _)) = found { throw Failure.noTopic(topic) }
             _ = try session.value(found)
         }
-        if arguments.has("--from-beginning") { try beginAtStart() }
+        if arguments.has("--from-beginning") { try beginAtStart() } else { warnOfEarlierRecords() }
         try begin()
-        idle = try arguments.duration("--idle").map { [events] in IdleWatch($0, on: session.loop) { events.put(.idle) } }
+        idle = idleTime.map { [events] in IdleWatch($0, on: session.loop) { events.put(.idle) } }
         printer.output.onBrokenPipe = { _ = try? self.close() }
         while !(isStopping && running.isEmpty) {
             for event in events.takeAll() { try handle(event) }
@@ -109,6 +115,24 @@ final class WorkJob {
         if command != nil, tally.done > 0 || failure == nil { session.printDiagnostic("martlet work: \(tally)") }
         if let failure { throw failure }
         return 0
+    }
+
+    /// The values of the group's settings; none if this user must not see them.
+    private lazy var groupSettings: [String: String] = {
+        let group = settings.group
+        let entries: [ConfigEntry]? = try? session.admin { $0.describeConfigs(.group(group), completion: $1) }
+        return Dictionary((entries ?? []).map { ($0.name, $0.value ?? "") }) { first, _ in first }
+    }()
+
+    /// A group that has not read a topic yet passes over what is there.
+    private func warnOfEarlierRecords() {
+        guard !session.isQuiet, groupSettings["share.auto.offset.reset"] == "latest" else { return }
+        for (topic, count) in session.recordsBefore(group: settings.group, of: settings.topics) {
+            session.printDiagnostic(
+                "martlet work: \(count) \(count == 1 ? "record was" : "records were") in \(topic) before this group, which begins with "
+                    + "new ones. A new group takes them with --from-beginning; this one after martlet group reset "
+                    + "\(settings.group.shellWord) --to-earliest --execute, while no worker runs")
+        }
     }
 
     private func beginAtStart() throws {
@@ -303,6 +327,7 @@ final class WorkJob {
             report(job.source.partition, [offset...offset], "\(reason), \(type == .reject ? "rejected" : "released") (\(tries))")
         }
         if type == .reject { warnOfDrops() }
+        if type == .release { warnOfLastDelivery(job) }
         if case .exited(let code) = ending, code == 126 || code == 127 {
             stop(Failure("the command cannot be run (exit code \(code)); its record was released"))
         }
@@ -313,14 +338,25 @@ final class WorkJob {
     private func warnOfDrops() {
         guard !hasWarnedOfDrops else { return }
         hasWarnedOfDrops = true
-        let group = settings.group
-        guard let topics = try? session.values(of: DeadLetterTopic.nameKey, for: [.group(group)]), topics[group]?.isEmpty ?? false
-        else {
-            return
-        }
+        guard groupSettings[DeadLetterTopic.nameKey] == "" else { return }
         session.printDiagnostic(
-            "group \(group) has no topic for dead letters, so rejected records are dropped; give it one: martlet group set "
-                + "\(group.shellWord) \(DeadLetterTopic.nameKey)=dlq.NAME")
+            "group \(settings.group) has no topic for dead letters, so rejected records are dropped; \(letterAdvice)")
+    }
+
+    private func warnOfLastDelivery(_ job: Job) {
+        guard groupSettings[DeadLetterTopic.nameKey] == "",
+            let limit = groupSettings["share.delivery.count.limit"].flatMap({ Int($0) }),
+            job.item.deliveryCount >= limit
+        else { return }
+        let offset = job.item.record.offset.rawValue
+        report(
+            job.source.partition, [offset...offset],
+            "given up after \(job.item.deliveryCount) deliveries, and group \(settings.group) has no topic for dead letters; \(letterAdvice)"
+        )
+    }
+
+    private var letterAdvice: String {
+        "give it one: martlet group set \(settings.group.shellWord) \(DeadLetterTopic.nameKey)=dlq.NAME"
     }
 }
 

@@ -35,6 +35,7 @@ struct Page {
     enum Section: String, CaseIterable {
         case overview = "Overview"
         case topics = "Topics"
+        case queues = "Queues"
         case groups = "Groups"
         case brokers = "Brokers"
         case clients = "Clients"

@@ -10,7 +10,7 @@ enum Screens {
         "topic-produce": ProducePage.show, "topic-delete": TopicRemoval.delete, "topic-empty": TopicRemoval.empty,
         "dead-letters": DeadLetterPages.show,
         "groups": GroupList.show, "group": GroupPage.show, "group-offsets": GroupOffsets.show,
-        "share-group": ShareGroupPage.show,
+        "share-group": ShareGroupPage.show, "queues": QueueList.show,
         "brokers": BrokerPages.list, "broker": BrokerPages.show,
         "events": EventPages.show, "clients": ConnectionPages.list, "client-metrics": ClientMetricsPages.list,
         "client": ClientMetricsPages.show,

@@ -120,20 +120,18 @@ package struct TopicChanges: Sendable, Equatable {
 
     package init() {}
 
-    /// Compares two images in O(topics). The comparison of an unchanged topic is cheap.
-    package init(from old: ClusterImage, to new: ClusterImage) {
-        let moved = Set(new.brokers.keys.filter { new.brokers[$0]?.rack != old.brokers[$0]?.rack })
-        for (name, topicId) in new.topicIds {
-            guard let before = old.topicIds[name] else {
-                names.insert(name)
-                hasNew = true
-                continue
-            }
-            let topic = new.topics[topicId]
-            if before != topicId || old.topics[before] != topic { names.insert(name) }
-            guard !moved.isEmpty, let topic else { continue }
-            if topic.partitions.values.contains(where: { !moved.isDisjoint(with: $0.replicas) }) { names.insert(name) }
+    /// `changes` are those from `old` to `new`.
+    package init(from old: ClusterImage, to new: ClusterImage, _ changes: ImageChanges) {
+        for id in changes.topics {
+            if let name = old.topics[id]?.name { names.insert(name) }
+            guard let name = new.topics[id]?.name else { continue }
+            names.insert(name)
+            hasNew = hasNew || old.topicIds[name] == nil
         }
-        for name in old.topicIds.keys where new.topicIds[name] == nil { names.insert(name) }
+        let moved = Set(new.brokers.keys.filter { new.brokers[$0]?.rack != old.brokers[$0]?.rack })
+        guard !moved.isEmpty else { return }
+        for topic in new.topics.values where topic.partitions.values.contains(where: { !moved.isDisjoint(with: $0.replicas) }) {
+            names.insert(topic.name)
+        }
     }
 }

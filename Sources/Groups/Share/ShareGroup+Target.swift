@@ -5,6 +5,7 @@
 
 import Basics
 import ClusterImage
+import Configuration
 import Coordination
 
 extension ShareGroup {
@@ -58,7 +59,12 @@ extension ShareGroup {
                 id: member.id, topics: Set(topics.filter { member.topics.hasSorted($0.value.name) }.keys),
                 current: targets[member.id] ?? [:])
         }
-        let assignments = SimpleAssignment.assign(topics.mapValues { $0.partitions.sorted() }, to: members)
+        let numbers = topics.mapValues { $0.partitions.sorted() }
+        // Who stands by has all partitions, so that their leaders can give it records as soon as the active member is gone.
+        let assignments =
+            context.image.hasSingleActive(id)
+            ? members.map { member in numbers.filter { member.topics.contains($0.key) } }
+            : SimpleAssignment.assign(numbers, to: members)
         for (member, target) in zip(members, assignments) where targets[member.id] != target {
             emitTarget(member.id, target, &result)
         }
@@ -146,5 +152,11 @@ extension ShareGroup {
     mutating func raiseEpoch(above former: Int32, _ result: inout GroupResult) {
         guard former >= epoch, former < .max else { return }
         emitEpoch(former + 1, hash: metadataHash, &result)
+    }
+}
+
+extension ClusterImage {
+    func hasSingleActive(_ groupId: String) -> Bool {
+        configuration(.group, groupId)[QueueConfiguration.singleActiveKey].map(isTrue) ?? false
     }
 }

@@ -40,6 +40,14 @@ package struct ShareGroup: Sendable {
     package var nextDeadline: Instant? { sessions.next }
     var sortedMembers: [ShareGroupMember] { members.values.sorted { $0.id < $1.id } }
 
+    /// The topics that members subscribe to, and those with states.
+    var topicNames: Set<String> {
+        Set(subscribedTopics.keys).union(partitions.initialized.values.map(\.name)).union(
+            partitions.initializing.values.map(\.name)
+        )
+        .union(partitions.deleting.values)
+    }
+
     /// The group without what has no records.
     var withoutTimers: ShareGroup {
         var group = self

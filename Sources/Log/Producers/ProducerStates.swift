@@ -61,6 +61,8 @@ package struct ProducerStates: Sendable {
         case transactionIsOpen
         /// The batch would begin a transaction that its coordinator may not know of.
         case transactionIsUnknown
+        /// The queue has reached its limit.
+        case noRoom
     }
 
     package internal(set) var producers: [Int64: Producer] = [:]

@@ -38,7 +38,7 @@ package struct ClusterEventReader: Sendable {
 
     /// Returns the newest events, newest first, at least `countMax` if there are so many. `image` has the names of topics.
     package func newest(_ countMax: Int, _ image: ClusterImage) -> [ClusterEvent] {
-        var names = image.topics.mapValues(\.name)
+        var names = Dictionary(uniqueKeysWithValues: image.topics.lazy.map { ($0.key, $0.value.name) })
         var (events, end, bytesLeft) = ([ClusterEvent](), log.endOffset, ClusterEventReader.bytesMax)
         let first = log.startOffset
         while end > first, events.count < countMax, bytesLeft > 0 {

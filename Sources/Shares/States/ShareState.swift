@@ -12,6 +12,8 @@ package struct ShareStateBatch: Hashable, Sendable {
     /// Available records are not delivered again before this time; nil if they may be at once. Only ranges with the same time
     /// join.
     package var notBefore: Timestamp?
+    /// Why records are archiving, if their number of deliveries does not say it.
+    package var cause: DeadLetterCause?
 
     package init(first: Int64, last: Int64, state: ShareRecordState, deliveryCount: Int16, notBefore: Timestamp? = nil) {
         self.first = first
@@ -19,6 +21,11 @@ package struct ShareStateBatch: Hashable, Sendable {
         self.state = state
         self.deliveryCount = deliveryCount
         self.notBefore = notBefore
+    }
+
+    /// Whether the records of both differ in nothing but their offsets.
+    func isLike(_ other: ShareStateBatch) -> Bool {
+        state == other.state && deliveryCount == other.deliveryCount && notBefore == other.notBefore && cause == other.cause
     }
 }
 
@@ -41,6 +48,9 @@ package enum ShareRecordState: Int8, CaseIterable, Sendable {
 
 /// The stored state of one partition in one share group.
 package struct ShareState: Hashable, Sendable {
+    /// The epoch of a state that the leader of its partition has begun. Those of groups are higher.
+    static let firstEpoch: Int32 = 0
+
     /// Rises when the start offset is set from outside, by AlterShareGroupOffsets.
     package var stateEpoch: Int32
     /// The offset before which all is done; nil if no record was delivered and the group's settings decide on the start.

@@ -4,8 +4,10 @@
 // Owner: a loop.
 
 import Basics
+import ClusterImage
 import Coordinators
 import Environment
+import Metadata
 import Operations
 import Peers
 import Replicas
@@ -109,8 +111,8 @@ package final class ShareStateClient {
     }
 }
 
-/// Sends the calls of one kind. Those of one turn of the loop share a request for each broker and group. A partition has one call in flight;
-/// the next ones wait for its result.
+/// Sends the calls of one kind. Those of one turn of the loop share a request for each broker, or for each group there if the broker has an
+/// older release, or is this one and needs no network. A partition has one call in flight; the next ones wait for its result.
 private final class ShareStateSender<Request: ShareStateRequest> {
     typealias Question = Request.Topic.Partition
     typealias Outcome = Result<Request.Response.Topic.Partition, ShareStateError>
@@ -132,6 +134,7 @@ private final class ShareStateSender<Request: ShareStateRequest> {
 
     private struct Destination: Hashable, Comparable {
         var broker: NodeId
+        /// Empty for all groups.
         var groupId: String
 
         static func < (left: Destination, right: Destination) -> Bool {
@@ -182,7 +185,9 @@ private final class ShareStateSender<Request: ShareStateRequest> {
         var byDestination: [Destination: [Pending]] = [:]
         for pending in calls {
             if let broker = client.coordinator(of: pending.key) {
-                byDestination[Destination(broker: broker, groupId: pending.key.groupId), default: []].append(pending)
+                let takesAll = broker != context.node.nodeId && context.view.image.brokers[broker]?.knowsQueues ?? false
+                byDestination[Destination(broker: broker, groupId: takesAll ? "" : pending.key.groupId), default: []].append(
+                    pending)
             } else {
                 retry(pending, .coordinatorNotAvailable)
             }
@@ -195,15 +200,14 @@ private final class ShareStateSender<Request: ShareStateRequest> {
     }
 
     private func send(_ calls: [Pending], to destination: Destination) {
-        let request = Request(destination.groupId, calls.map { ($0.key.topicId, $0.question) })
+        let request = Request(calls.map { ($0.key, $0.question) })
         context.peers.ask(destination.broker, request, .shares, timeout: .seconds(10), here: client.coordinators.ask) {
             [weak self] in
-            self?.handle($0, to: calls, destination)
+            self?.handle($0.map(request.results) ?? [:], to: calls)
         }
     }
 
-    private func handle(_ response: Request.Response?, to calls: [Pending], _ destination: Destination) {
-        let results = response?.results(of: destination.groupId) ?? [:]
+    private func handle(_ results: [SharePartitionKey: Request.Response.Topic.Partition], to calls: [Pending]) {
         for pending in calls {
             let result = results[pending.key]
             switch result?.errorCode ?? .coordinatorNotAvailable {

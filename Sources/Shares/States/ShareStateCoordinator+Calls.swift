@@ -18,7 +18,7 @@ extension ShareStateCoordinator {
         let known = states[key]
         if stateEpoch < 0 {
             result.refuse(token, .invalidRequest, "A state epoch is never negative.")
-        } else if let known, known.state.stateEpoch > stateEpoch {
+        } else if let known, known.stateEpoch > stateEpoch {
             result.refuse(token, .fencedStateEpoch)
         } else if !topicExists {
             result.refuse(token, .unknownTopicOrPartition)
@@ -26,7 +26,9 @@ extension ShareStateCoordinator {
             result.refuse(token, .coordinatorNotAvailable, "The coordinator has as many states as it can hold.")
         } else {
             result.answer(token, .done)
-            if let known, known.state.stateEpoch == stateEpoch, startOffset ?? -1 <= known.state.startOffset ?? -1 { return result }
+            if let known, known.stateEpoch == stateEpoch, startOffset ?? -1 <= known.startOffset ?? -1 { return result }
+            // The leader of a queue has begun the state before the first member came, and may have given up records since.
+            if known?.stateEpoch == ShareState.firstEpoch, startOffset == nil { return result }
             // Leaders of earlier epochs stay out.
             let fresh = StoredShareState(
                 ShareState(stateEpoch: stateEpoch, startOffset: startOffset, completeCount: startOffset == nil ? nil : 0),
@@ -45,9 +47,9 @@ extension ShareStateCoordinator {
         result.answer(token, .state(known.state))
         guard leaderEpoch > known.leaderEpoch else { return result }
         let change = ShareStateChange(
-            stateEpoch: known.state.stateEpoch, leaderEpoch: leaderEpoch, startOffset: known.state.startOffset,
-            completeCount: known.state.completeCount, batches: [])
-        store(change, key, known, &result, moment)
+            stateEpoch: known.stateEpoch, leaderEpoch: leaderEpoch, startOffset: known.startOffset,
+            completeCount: known.completeCount, batches: [])
+        emit(record(of: change, key, known, moment), &result, moment)
         return result
     }
 
@@ -56,37 +58,42 @@ extension ShareStateCoordinator {
         _ change: ShareStateChange, _ key: SharePartitionKey, topicExists: Bool, _ token: ShareStateToken, _ moment: Moment
     ) -> ShareStateResult {
         var result = ShareStateResult()
-        guard
-            let known = admit(
-                key, leaderEpoch: change.leaderEpoch, stateEpoch: change.stateEpoch, topicExists, token, &result)
-        else { return result }
+        // The state changes in its place only when nothing else refers to it.
+        if let record = decide(change, key, topicExists, token, &result, moment) { emit(record, &result, moment) }
+        return result
+    }
+
+    private func decide(
+        _ change: ShareStateChange, _ key: SharePartitionKey, _ topicExists: Bool, _ token: ShareStateToken,
+        _ result: inout ShareStateResult, _ moment: Moment
+    ) -> ShareStateRecord? {
+        guard let known = admit(key, leaderEpoch: change.leaderEpoch, stateEpoch: change.stateEpoch, topicExists, token, &result)
+        else { return nil }
         guard hasRoom(for: change, in: known) else {
             result.refuse(token, .recordListTooLarge, "The log has no room for a state with so many ranges of records.")
-            return result
+            return nil
         }
         result.answer(token, .done)
-        store(change, key, known, &result, moment)
-        return result
+        return record(of: change, key, known, moment)
     }
 
     /// Whether a record has room for the change, and one for all ranges that there are then.
     private func hasRoom(for change: ShareStateChange, in known: StoredShareState) -> Bool {
-        guard known.state.batches.count + change.batches.count > settings.batchesMax else { return true }
+        guard known.batchCountMax + change.batches.count > settings.batchesMax else { return true }
         let update = known.update(with: change)
         var whole = known
         whole.apply(update)
         return max(update.stateBatches.count, whole.state.batches.count) <= settings.batchesMax
     }
 
-    private mutating func store(
-        _ change: ShareStateChange, _ key: SharePartitionKey, _ known: StoredShareState, _ result: inout ShareStateResult,
-        _ moment: Moment
-    ) {
+    private func record(
+        of change: ShareStateChange, _ key: SharePartitionKey, _ known: StoredShareState, _ moment: Moment
+    ) -> ShareStateRecord {
         let update = known.update(with: change)
-        guard known.updateCount >= settings.updatesPerSnapshot else { return emit(.update(key, update), &result, moment) }
+        guard known.needsSnapshot(after: settings.updatesPerSnapshot) else { return .update(key, update) }
         var whole = known
         whole.apply(update)
-        emit(.snapshot(key, whole.nextSnapshot(at: moment.wallClock)), &result, moment)
+        return .snapshot(key, whole.nextSnapshot(at: moment.wallClock))
     }
 
     /// Deletes a state. There may be none.
@@ -125,7 +132,7 @@ extension ShareStateCoordinator {
         let code: ErrorCode =
             if known.leaderEpoch > leaderEpoch {
                 .fencedLeaderEpoch
-            } else if let stateEpoch, known.state.stateEpoch > stateEpoch {
+            } else if let stateEpoch, known.stateEpoch > stateEpoch {
                 .fencedStateEpoch
             } else {
                 topicExists ? .none : .unknownTopicOrPartition

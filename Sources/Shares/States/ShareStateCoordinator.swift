@@ -35,6 +35,8 @@ package struct ShareStateCoordinator: CoordinatorCore {
     package var settings: ShareStateSettings
     /// The number of states for each topic.
     private var topics: [Uuid: Int] = [:]
+    /// The end offset of the last metadata image whose deleted topics have no states; nil if there is none.
+    var imageEnd: Offset?
     private var offsets = SnapshotOffsets()
     private var lastPruned = Offset.zero
     private var effects: [ShareStateEffect] = []
@@ -96,7 +98,7 @@ package struct ShareStateCoordinator: CoordinatorCore {
     package mutating func loaded(_ moment: Moment) -> ShareStateResult {
         nextPrune = moment.now + settings.pruneInterval
         nextSnapshots = moment.now + settings.snapshotInterval
-        hasNewRecords = true
+        (hasNewRecords, imageEnd) = (true, nil)
         return ShareStateResult()
     }
 

@@ -45,7 +45,8 @@ package final class ShareStateCoordinators {
     /// Asks the coordinators of this node. Other coordinators' partitions get NOT_COORDINATOR.
     package func ask<Request: ShareStateRequest>(_ request: Request, then completion: @escaping (Request.Response) -> Void) {
         let count = request.topics.reduce(0) { $0 + $1.partitions.count }
-        guard !request.groupId.isEmpty, count > 0, !request.topics.contains(where: \.partitions.isEmpty) else {
+        let hasGroups = !request.groupId.isEmpty || !request.topics.contains(where: \.groupId.isEmpty)
+        guard hasGroups, count > 0, !request.topics.contains(where: \.partitions.isEmpty) else {
             return completion(Request.Response())
         }
         var replies = request.topics.map { [ShareStateReply](repeating: .done, count: $0.partitions.count) }
@@ -53,10 +54,10 @@ package final class ShareStateCoordinators {
         // By indexes, here and for the response: generic iterators look their types up in each step.
         let topics = request.topics
         for first in 0..<topics.count {
-            let (topicId, questions) = (topics[first].topicId, topics[first].partitions)
+            let (groupId, topicId, questions) = (request.group(at: first), topics[first].topicId, topics[first].partitions)
             for second in 0..<questions.count {
                 let question = questions[second]
-                let key = SharePartitionKey(groupId: request.groupId, topicId: topicId, partition: question.partition)
+                let key = SharePartitionKey(groupId: groupId, topicId: topicId, partition: question.partition)
                 ask(question, about: key) {
                     replies[first][second] = $0
                     remaining -= 1
@@ -104,6 +105,8 @@ extension CoordinatorKind<ShareStateCoordinator> {
             makeCore: { ShareStateCoordinator(current($0)) },
             updateView: { core, view, moment in
                 core.settings = current(view)
+                defer { core.imageEnd = view.endOffset }
+                guard core.imageEnd != view.changes.since || !view.changes.deleted.isEmpty else { return ShareStateResult() }
                 return core.removeTopics(moment) { view.topic($0) == nil }
             })
     }

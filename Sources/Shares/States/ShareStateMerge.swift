@@ -4,20 +4,22 @@
 package enum ShareStateMerge {
     /// With more ranges, neighbours that are done are one range, however they came to their end: so a state has at most one range more
     /// than twice its unfinished records.
-    private static let exactMax = 100
+    static let exactMax = 100
 
     /// Returns `stored` with `changes`, without what lies below `start`. The result is in order, without overlap, and ranges
     /// alike are joined.
     package static func merged(
         _ stored: [ShareStateBatch], _ changes: [ShareStateBatch], from start: Int64?
     ) -> [ShareStateBatch] {
-        var merged = clipped(stored, from: start)
-        if isInOrder(changes) {
-            merged = union(merged, clipped(changes, from: start))
-        } else {
-            for change in changes { merged = union(merged, clipped([change], from: start)) }
-        }
+        let merged = union(clipped(stored, from: start), clipped(inOrder(changes[...]), from: start))
         return merged.count > exactMax ? condensed(merged) : merged
+    }
+
+    /// Returns what all `changes`, one after the other, amount to.
+    private static func inOrder(_ changes: ArraySlice<ShareStateBatch>) -> [ShareStateBatch] {
+        guard zip(changes, changes.dropFirst()).contains(where: { $0.last >= $1.first }) else { return Array(changes) }
+        let middle = changes.startIndex + changes.count / 2
+        return union(inOrder(changes[..<middle]), inOrder(changes[middle...]))
     }
 
     private static func condensed(_ batches: [ShareStateBatch]) -> [ShareStateBatch] {
@@ -33,10 +35,6 @@ package enum ShareStateMerge {
             condensed[condensed.count - 1] = last
         }
         return condensed
-    }
-
-    private static func isInOrder(_ batches: [ShareStateBatch]) -> Bool {
-        zip(batches, batches.dropFirst()).allSatisfy { $0.last < $1.first }
     }
 
     private static func clipped(_ batches: [ShareStateBatch], from start: Int64?) -> [ShareStateBatch] {
@@ -108,9 +106,5 @@ private struct RemainingBatches {
 extension ShareStateBatch {
     fileprivate func outranks(_ newer: ShareStateBatch) -> Bool {
         (deliveryCount, state.rawValue) > (newer.deliveryCount, newer.state.rawValue)
-    }
-
-    fileprivate func isLike(_ other: ShareStateBatch) -> Bool {
-        state == other.state && deliveryCount == other.deliveryCount && notBefore == other.notBefore
     }
 }

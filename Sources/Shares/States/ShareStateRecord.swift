@@ -61,6 +61,7 @@ package protocol ShareStateFields {
     var deliveryState: Int8 { get set }
     var deliveryCount: Int16 { get set }
     var notBefore: Int64 { get set }
+    var cause: Int8 { get set }
 }
 
 extension ShareSnapshotValue.StateBatch: ShareStateFields {}
@@ -76,6 +77,7 @@ extension ShareStateFields {
         deliveryState = batch.state.rawValue
         deliveryCount = batch.deliveryCount
         notBefore = batch.notBefore?.milliseconds ?? -1
+        cause = batch.cause?.rawValue ?? -1
     }
 }
 
@@ -88,5 +90,6 @@ extension ShareStateBatch {
         self.init(
             first: fields.firstOffset, last: fields.lastOffset, state: state, deliveryCount: fields.deliveryCount,
             notBefore: fields.notBefore < 0 ? nil : Timestamp(milliseconds: fields.notBefore))
+        cause = DeadLetterCause(rawValue: fields.cause)
     }
 }

@@ -15,6 +15,8 @@ package protocol ShareStateRequest: RequestMessage where Response: ShareStateRes
 package protocol ShareStateTopic: Sendable {
     associatedtype Partition: ShareStateQuestion
     init()
+    /// Empty unless the request is for several groups. Then it has no id of its own, and brokers that do not know this form do nothing.
+    var groupId: String { get set }
     var topicId: Uuid { get set }
     var partitions: [Partition] { get set }
 }
@@ -60,26 +62,34 @@ extension ShareStatePartitionResult {
 }
 
 extension ShareStateRequest {
-    /// Asks for several partitions of a group, each named once.
-    init(_ groupId: String, _ questions: [(topicId: Uuid, question: Topic.Partition)]) {
+    /// Asks for several partitions, each named once. Only brokers that know queues understand a request for several groups.
+    init(_ questions: [(key: SharePartitionKey, question: Topic.Partition)]) {
         self.init()
-        self.groupId = groupId
-        topics = Dictionary(grouping: questions, by: \.topicId).sorted { $0.key < $1.key }.map { id, questions in
-            var topic = Topic()
-            topic.topicId = id
-            topic.partitions = questions.map(\.question)
-            return topic
+        let sorted = questions.count == 1 ? questions : questions.sorted { $0.key < $1.key }
+        let hasOneGroup = sorted[0].key.groupId == sorted[sorted.count - 1].key.groupId
+        if hasOneGroup { groupId = sorted[0].key.groupId }
+        var topics: [Topic] = []
+        for index in 0..<sorted.count {
+            let key = sorted[index].key
+            if index == 0 || key.topicId != sorted[index - 1].key.topicId || key.groupId != sorted[index - 1].key.groupId {
+                var topic = Topic()
+                (topic.groupId, topic.topicId) = (hasOneGroup ? "" : key.groupId, key.topicId)
+                topics.append(topic)
+            }
+            topics[topics.count - 1].partitions.append(sorted[index].question)
         }
+        self.topics = topics
     }
-}
 
-extension ShareStateResponse {
-    /// The results of the partitions of a group.
-    func results(of groupId: String) -> [SharePartitionKey: Topic.Partition] {
-        var found: [SharePartitionKey: Topic.Partition] = [:]
-        for topic in results {
+    /// The group of the topic at `index`; empty if there is none.
+    func group(at index: Int) -> String { groupId.isEmpty && index < topics.count ? topics[index].groupId : groupId }
+
+    /// The results of the partitions. For several groups, `response` has the topics in the order of the request.
+    func results(in response: Response) -> [SharePartitionKey: Response.Topic.Partition] {
+        var found: [SharePartitionKey: Response.Topic.Partition] = [:]
+        for (index, topic) in response.results.enumerated() {
             for result in topic.partitions {
-                found[SharePartitionKey(groupId: groupId, topicId: topic.topicId, partition: result.partition)] = result
+                found[SharePartitionKey(groupId: group(at: index), topicId: topic.topicId, partition: result.partition)] = result
             }
         }
         return found
@@ -174,9 +184,9 @@ extension ReadShareGroupStateSummaryResponse.ReadStateSummaryResult: ShareStateT
 extension ReadShareGroupStateSummaryResponse.PartitionResult: ShareStatePartitionResult {
     package mutating func fill(_ reply: ShareStateReply) {
         guard case .summary(let stored) = reply else { return }
-        stateEpoch = stored?.state.stateEpoch ?? 0
+        stateEpoch = stored?.stateEpoch ?? 0
         leaderEpoch = stored?.leaderEpoch ?? 0
-        startOffset = stored?.state.startOffset ?? -1
-        deliveryCompleteCount = stored?.state.completeCount ?? -1
+        startOffset = stored?.startOffset ?? -1
+        deliveryCompleteCount = stored?.completeCount ?? -1
     }
 }

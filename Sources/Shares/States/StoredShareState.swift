@@ -4,7 +4,11 @@ import Basics
 import WireProtocol
 
 package struct StoredShareState: Hashable, Sendable {
-    package internal(set) var state: ShareState
+    /// The state without the ranges in `recent`.
+    private var merged: ShareState
+    /// The ranges of the last updates of a large state, oldest first. They are merged when there are many, or when somebody reads the state,
+    /// so that an update costs the same whatever the state has.
+    private var recent: [ShareStateBatch] = []
     /// The highest epoch of a leader that has read the state. Earlier leaders are refused.
     package internal(set) var leaderEpoch: Int32
     /// The number of the last snapshot.
@@ -17,16 +21,35 @@ package struct StoredShareState: Hashable, Sendable {
 
     /// A state that begins anew.
     init(_ state: ShareState, leaderEpoch: Int32, snapshotEpoch: Int32, at time: Timestamp) {
-        self.state = state
+        merged = state
         self.leaderEpoch = leaderEpoch
         self.snapshotEpoch = snapshotEpoch
         (createdMs, snapshotMs) = (time.milliseconds, time.milliseconds)
     }
 
+    package var state: ShareState {
+        var state = merged
+        if !recent.isEmpty || merged.batches.first?.first ?? .max < startOffset ?? 0 {
+            state.batches = ShareStateMerge.merged(merged.batches, recent, from: startOffset)
+        }
+        return state
+    }
+
+    var stateEpoch: Int32 { merged.stateEpoch }
+    var startOffset: Int64? { merged.startOffset }
+    var completeCount: Int32? { merged.completeCount }
+    /// The state has no more ranges than this.
+    var batchCountMax: Int { merged.batches.count + 2 * recent.count }
+
+    /// Whether the next write is a snapshot. A large state has fewer, since each costs as much as an update for each of its ranges.
+    func needsSnapshot(after count: Int) -> Bool {
+        updateCount >= count && (merged.batches.count <= 500 || updateCount >= merged.batches.count)
+    }
+
     // MARK: Records
 
     init(_ value: ShareSnapshotValue) {
-        state = ShareState(
+        merged = ShareState(
             stateEpoch: value.stateEpoch, startOffset: value.startOffset.ifNotNegative,
             completeCount: value.deliveryCompleteCount.ifNotNegative,
             batches: ShareStateMerge.merged([], value.stateBatches.compactMap { ShareStateBatch($0) }, from: nil))
@@ -37,10 +60,12 @@ package struct StoredShareState: Hashable, Sendable {
     }
 
     mutating func apply(_ update: ShareUpdateValue) {
-        if let start = update.startOffset.ifNotNegative { state.startOffset = start }
-        state.completeCount = update.deliveryCompleteCount.ifNotNegative
-        state.batches = ShareStateMerge.merged(
-            state.batches, update.stateBatches.compactMap { ShareStateBatch($0) }, from: state.startOffset)
+        if let start = update.startOffset.ifNotNegative { merged.startOffset = start }
+        merged.completeCount = update.deliveryCompleteCount.ifNotNegative
+        for fields in update.stateBatches { if let batch = ShareStateBatch(fields) { recent.append(batch) } }
+        if merged.batches.count <= ShareStateMerge.exactMax || 4 * recent.count > merged.batches.count {
+            (merged, recent) = (state, [])
+        }
         leaderEpoch = max(leaderEpoch, update.leaderEpoch)
         updateCount += 1
     }
@@ -49,10 +74,10 @@ package struct StoredShareState: Hashable, Sendable {
     func nextSnapshot(at time: Timestamp) -> ShareSnapshotValue {
         ShareSnapshotValue {
             $0.snapshotEpoch = snapshotEpoch &+ 1
-            $0.stateEpoch = state.stateEpoch
+            $0.stateEpoch = stateEpoch
             $0.leaderEpoch = leaderEpoch
-            $0.startOffset = state.startOffset ?? -1
-            $0.deliveryCompleteCount = state.completeCount ?? -1
+            $0.startOffset = startOffset ?? -1
+            $0.deliveryCompleteCount = completeCount ?? -1
             $0.createTimestamp = createdMs
             $0.writeTimestamp = time.milliseconds
             $0.stateBatches = state.batches.map { ShareSnapshotValue.StateBatch($0) }
@@ -61,24 +86,24 @@ package struct StoredShareState: Hashable, Sendable {
 
     /// Returns the record of a change. It has only the ranges that the change contains.
     func update(with change: ShareStateChange) -> ShareUpdateValue {
-        let start = max(change.startOffset ?? -1, state.startOffset ?? -1)
+        let start = max(change.startOffset ?? -1, startOffset ?? -1)
         precondition(change.leaderEpoch >= leaderEpoch, "a state takes nothing from a former leader")
         return ShareUpdateValue {
             $0.snapshotEpoch = snapshotEpoch
             $0.leaderEpoch = max(leaderEpoch, change.leaderEpoch)
             $0.startOffset = start
-            $0.deliveryCompleteCount = completeCount(with: change) ?? -1
+            $0.deliveryCompleteCount = count(with: change) ?? -1
             $0.stateBatches = ShareStateMerge.merged([], change.batches, from: start.ifNotNegative)
                 .map { ShareUpdateValue.StateBatch($0) }
         }
     }
 
     /// The count belongs to its start offset. A late write may have an older start offset; then its count is ignored.
-    private func completeCount(with change: ShareStateChange) -> Int32? {
-        let (new, known) = (change.startOffset ?? -1, state.startOffset ?? -1)
+    private func count(with change: ShareStateChange) -> Int32? {
+        let (new, known) = (change.startOffset ?? -1, startOffset ?? -1)
         if new > known { return change.completeCount }
-        if new < known { return state.completeCount }
-        return max(change.completeCount ?? -1, state.completeCount ?? -1).ifNotNegative
+        if new < known { return completeCount }
+        return max(change.completeCount ?? -1, completeCount ?? -1).ifNotNegative
     }
 }
 

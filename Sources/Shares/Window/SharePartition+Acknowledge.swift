@@ -59,16 +59,22 @@ extension SharePartition {
 
     private func check(_ acknowledgement: ShareAcknowledgement, _ holders: [Int32]) throws(ShareAcknowledgeError) {
         if acknowledgement.type == .renew, !settings.allowsRenewal { throw .renewalIsOff }
-        var index = runs.index(of: acknowledgement.first)
-        while index < runs.all.count, case let run = runs.all[index], run.first <= acknowledgement.last {
+        var next = acknowledgement.first
+        while next <= acknowledgement.last, let run = runs.run(from: next) {
             guard run.condition.isHeld, holders.contains(run.condition.holder) else {
                 throw .notHeld(max(run.first, acknowledgement.first))
             }
-            index += 1
+            next = run.last + 1
         }
     }
 
     // MARK: Time
+
+    package struct GivenUp: Hashable, Sendable {
+        package var range: ClosedRange<Int64>
+        package var cause: DeadLetterCause
+        package var deliveryCount: Int16
+    }
 
     /// What a call changed for members that wait.
     package struct Returned: Hashable, Sendable {
@@ -76,77 +82,65 @@ extension SharePartition {
         package var lostCount = 0
         /// Whether records have become available.
         package var isDeliverable = false
+        /// Records that are stored as given up, and have no dead letters.
+        package var givenUp: [GivenUp] = []
 
         package init(isDeliverable: Bool = false) { self.isDeliverable = isDeliverable }
     }
 
-    /// Takes the records back whose locks have ended, and ends the delays that are over.
+    /// Takes the records back whose locks have ended, ends the delays that are over, and gives up the records that have expired.
     package mutating func expire(_ moment: Moment) -> Returned {
         var returned = Returned()
-        takeBack(moment, &returned) { $0.isHeld && $0.lockEnd <= moment.now }
-        runs.changeAll { run in
-            guard run.condition.state == .available, run.condition.notBefore != .none, run.condition.notBefore <= moment.now else {
-                return false
-            }
-            run.condition.notBefore = .none
-            returned.isDeliverable = true
-            return true
+        guard runs.deadline <= moment.now else { return returned }
+        let (settings, wasFull) = (settings, room == 0)
+        var hasChanged = false
+        runs.changeAll(dueAt: moment.now) { run in
+            if run.condition.isHeld { settings.takeBack(&run, moment, &returned) }
+            if run.condition.state == .available, run.condition.expiry <= moment.now { settings.giveUp(&run.condition, .expired) }
+            if run.condition.isDelayed, run.condition.notBefore <= moment.now { run.condition.notBefore = .none }
+            returned.isDeliverable = returned.isDeliverable || run.condition.isDeliverable
+            hasChanged = hasChanged || run.condition.storage == .changed
         }
+        needsWrite = needsWrite || hasChanged
+        if wasFull, room > 0 { returned.isDeliverable = true }
         return returned
     }
 
     /// Takes back all that `holder` has. A holder is a member on one connection.
     package mutating func release(_ holder: Int32, _ moment: Moment) -> Returned {
         var returned = Returned()
-        takeBack(moment, &returned) { $0.isHeld && $0.holder == holder }
-        runs.changeAll { run in
-            // If the acknowledgement cannot be stored, the record has no holder to go back to.
-            guard run.condition.state == .acquired, run.condition.holder == holder else { return false }
-            run.condition.lockEnd = moment.now
-            return true
+        let settings = settings
+        runs.changeAll(.acquired) { run in
+            guard run.condition.holder == holder else { return }
+            // If an acknowledgement cannot be stored, the record has no holder to go back to.
+            if run.condition.isHeld { settings.takeBack(&run, moment, &returned) } else { run.condition.lockEnd = moment.now }
         }
+        needsWrite = needsWrite || returned.lostCount > 0
         return returned
     }
 
-    /// Takes back the acquired records that fulfil the condition.
-    mutating func takeBack(_ moment: Moment, _ returned: inout Returned, where isLost: (ShareCondition) -> Bool) {
-        var changed = Returned()
-        let settings = settings
-        runs.changeAll { run in
-            guard isLost(run.condition) else { return false }
-            run.condition.acknowledgeType = .release
-            settings.delay(&run.condition, seed: run.first, moment)
-            run.condition = settings.outcome(of: run.condition)
-            run.condition.storage = .changed
-            changed.lostCount += run.count
-            changed.isDeliverable = changed.isDeliverable || run.condition.isDeliverable(at: moment.now)
-            return true
-        }
-        guard changed.lostCount > 0 else { return }
-        needsWrite = true
-        returned.lostCount += changed.lostCount
-        returned.isDeliverable = returned.isDeliverable || changed.isDeliverable
-    }
-
     /// When `expire` has something to do; nil if nothing waits for a time.
-    package var nextDeadline: Instant? {
-        var next: Instant?
-        for run in runs.all {
-            let deadline: Instant
-            if run.condition.isHeld {
-                deadline = run.condition.lockEnd
-            } else if run.condition.state == .available, run.condition.notBefore != .none {
-                deadline = run.condition.notBefore
-            } else {
-                continue
-            }
-            next = min(next ?? deadline, deadline)
-        }
-        return next
-    }
+    package var nextDeadline: Instant? { runs.deadline == .distantFuture ? nil : runs.deadline }
 }
 
 extension ShareSettings {
+    /// Takes records from their holder, as if it had released them.
+    fileprivate func takeBack(_ run: inout ShareRun, _ moment: Moment, _ returned: inout SharePartition.Returned) {
+        run.condition.acknowledgeType = .release
+        delay(&run.condition, seed: run.first, moment)
+        run.condition = outcome(of: run.condition)
+        run.condition.storage = .changed
+        returned.lostCount += run.count
+        returned.isDeliverable = returned.isDeliverable || run.condition.isDeliverable
+    }
+
+    /// Gives up a record that no member has.
+    func giveUp(_ condition: inout ShareCondition, _ cause: DeadLetterCause) {
+        condition.archive()
+        condition.cause = cause
+        if hasDeadLetters { condition.state = .archiving }
+    }
+
     /// Sets when the record may be delivered again.
     fileprivate func delay(_ condition: inout ShareCondition, seed: Int64, _ moment: Moment) {
         let delay = retry.delay(afterDelivery: condition.deliveryCount, seed: seed)
@@ -162,7 +156,7 @@ extension ShareSettings {
         switch type {
         case .accept: outcome.state = .acknowledged
         case .gap: outcome.state = .archived
-        case .reject: outcome.state = hasDeadLetters ? .archiving : .archived
+        case .reject: (outcome.state, outcome.cause) = (hasDeadLetters ? .archiving : .archived, .rejected)
         case .release, .renew:
             outcome.excusedCount = min(condition.excusedCount, .max - 1) + (condition.wasAccepted ? 1 : 0)
             if !condition.wasAccepted, condition.failureCount >= deliveryCountLimit {
@@ -170,7 +164,7 @@ extension ShareSettings {
                 outcome.cause = .tooManyDeliveries
                 return outcome
             }
-            outcome.notBefore = condition.notBefore
+            (outcome.notBefore, outcome.expiry, outcome.holder) = (condition.notBefore, condition.expiry, condition.holder)
             if isSuspect(after: outcome.failureCount) { outcome.companionCount = condition.companionCount }
         }
         return outcome

@@ -1,6 +1,6 @@
 // Which records a member gets.
 
-package import Basics
+import Basics
 package import Coordination
 
 /// A record batch of the log.
@@ -47,20 +47,26 @@ package struct ShareAcquiredRange: Hashable, Sendable {
 }
 
 extension SharePartition {
-    /// Returns the first records from `offset` on that a member may get; the upper bound is nil if nothing in the window ends them.
-    package func deliverable(from offset: Int64, at now: Instant) -> (first: Int64, last: Int64?)? {
+    /// Returns the first records from `offset` on that a member may get; the upper bound is nil if nothing in the window ends them. The member
+    /// gets none that `avoided` had last.
+    package func deliverable(from offset: Int64, avoiding avoided: Int32? = nil) -> (first: Int64, last: Int64?)? {
         guard hasStoredStart else { return nil }
-        var index = runs.index(of: offset)
-        while index < runs.all.count, !runs.all[index].condition.isDeliverable(at: now) { index += 1 }
-        guard index < runs.all.count else {
-            let first = max(offset, endOffset)
-            return room(at: now) > 0 ? (first, nil) : nil
+        var found = runs.first(.deliverable, from: offset)
+        while let run = found, !run.condition.isDeliverable(avoiding: avoided) {
+            found = runs.first(.deliverable, from: run.last + 1)
         }
-        let first = max(offset, runs.all[index].first)
-        while index < runs.all.count, runs.all[index].condition.isDeliverable(at: now) { index += 1 }
-        if index < runs.all.count || room(at: now) == 0 { return (first, runs.all[index - 1].last) }
-        return (first, nil)
+        let first = max(offset, found?.first ?? endOffset)
+        guard first < expiriesEnd else { return nil }
+        guard var last = found?.last else { return room > 0 ? (first, nil) : nil }
+        for _ in 0..<SharePartition.joinedRunsMax {
+            guard let next = runs.run(from: last + 1), next.condition.isDeliverable(avoiding: avoided) else { break }
+            last = next.last
+        }
+        return (first, last + 1 < endOffset || room == 0 ? last : nil)
     }
+
+    /// One read of the log is for at most so many runs.
+    private static let joinedRunsMax = 32
 
     /// Gives `holder` records of `batches`, which the log has from `offset` on, in order. Offsets between them have no records.
     package mutating func acquire(
@@ -68,15 +74,15 @@ extension SharePartition {
     ) {
         let known = max(0, selection.acquired.count - 1)
         var next = offset
-        var (room, limit) = space(at: moment.now)
+        var (room, limit) = space
         for batch in batches where batch.last >= next {
-            guard !selection.isComplete else { break }
+            guard !selection.isComplete, max(next, batch.first) < expiriesEnd else { break }
             if batch.first > next {
                 if room > 0 { extend(through: batch.first - 1) }
                 archiveMissing(next...batch.first - 1)
             }
             guard room > 0 || batch.first < endOffset else { break }
-            var last = room > 0 ? batch.last : min(batch.last, endOffset - 1)
+            var last = min(room > 0 ? batch.last : min(batch.last, endOffset - 1), expiriesEnd - 1)
             if !batch.isVoid {
                 let newCount = min(limit, Int(max(0, last - max(batch.first, endOffset) + 1)))
                 last = min(last, max(batch.first, endOffset) + Int64(newCount) - 1)
@@ -85,7 +91,7 @@ extension SharePartition {
             }
             extend(through: last)
             let range = max(next, batch.first)...last
-            if batch.isVoid { archiveMissing(range) } else { selection.select(range, of: runs, at: moment.now) }
+            if batch.isVoid { archiveMissing(range) } else { selection.select(range, of: runs) }
             next = last + 1
         }
         // The last range of an earlier call may have become longer.
@@ -98,10 +104,10 @@ extension SharePartition {
     ) {
         let (settings, lockEnd) = (settings, moment.now + settings.lockDuration)
         runs.change(ranges, { $0.first...$0.last }) { condition, range in
-            let excusedCount = condition.excusedCount
+            let (excusedCount, expiry) = (condition.excusedCount, condition.expiry)
             condition = ShareCondition()
             condition.state = .acquired
-            condition.excusedCount = excusedCount
+            (condition.excusedCount, condition.expiry) = (excusedCount, expiry)
             condition.deliveryCount = range.deliveryCount
             condition.holder = holder
             condition.lockEnd = lockEnd
@@ -154,24 +160,24 @@ extension ShareSettings {
 package struct ShareSelection: Sendable {
     private let limits: ShareAcquireLimits
     private let settings: ShareSettings
+    /// The member gets no records that this holder had last.
+    private let avoided: Int32?
     package private(set) var acquired: [ShareAcquiredRange] = []
     package private(set) var count = 0
     /// Whether the member gets no more.
     package private(set) var isComplete: Bool
 
-    package init(_ limits: ShareAcquireLimits, _ settings: ShareSettings) {
-        self.limits = limits
-        self.settings = settings
+    package init(_ limits: ShareAcquireLimits, _ settings: ShareSettings, avoiding avoided: Int32? = nil) {
+        (self.limits, self.settings, self.avoided) = (limits, settings, avoided)
         isComplete = limits.recordsMax <= 0
     }
 
     /// Takes what is deliverable of `range`, the records of one batch.
-    mutating func select(_ range: ClosedRange<Int64>, of runs: ShareRuns, at now: Instant) {
-        var index = runs.index(of: range.lowerBound)
-        var isNewBatch = true
-        while index < runs.all.count, !isComplete, case let run = runs.all[index], run.first <= range.upperBound {
-            index += 1
-            guard run.condition.isDeliverable(at: now) else { continue }
+    mutating func select(_ range: ClosedRange<Int64>, of runs: ShareRuns) {
+        var (next, isNewBatch) = (range.lowerBound, true)
+        while !isComplete, next <= range.upperBound, let run = runs.first(.deliverable, from: next), run.first <= range.upperBound {
+            next = run.last + 1
+            guard run.condition.isDeliverable(avoiding: avoided) else { continue }
             let first = max(run.first, range.lowerBound)
             var last = min(run.last, range.upperBound)
             if let part = settings.partCount(of: run.companionCount, after: run.condition.failureCount) {

@@ -4,7 +4,7 @@
 // delays and dead letters. Among the others those of the highest priority come first, but now and then the oldest does, so that none
 // waits for ever.
 
-package import Basics
+import Basics
 package import Coordination
 package import Records
 
@@ -30,14 +30,14 @@ extension SharePartition {
     private static let choicesPerOldest = 8
 
     /// The offset from which on the driver must read the traits of records; nil if the window needs no more.
-    package func nextTraits(at now: Instant) -> Int64? {
+    package var nextTraits: Int64? {
         guard settings.needsTraits else { return nil }
-        return traits.end < endOffset || room(at: now) > 0 ? traits.end : nil
+        return traits.end < endOffset || room > 0 ? traits.end : nil
     }
 
     /// Adds what the log has from `nextTraits` up to `last`. Other offsets in between have no records for members.
     package mutating func add(_ records: [RecordTraits], through last: Int64) {
-        let newCount = min(space(at: .none).limit, Int(max(0, last - endOffset + 1)))
+        let newCount = min(space.limit, Int(max(0, last - endOffset + 1)))
         let last = min(last, endOffset + Int64(newCount) - 1)
         guard last >= traits.end else { return }
         extend(through: last)
@@ -51,19 +51,18 @@ extension SharePartition {
         traits.end = last + 1
     }
 
-    /// Returns the offsets of the records that a member gets next, in order.
-    package mutating func choose(max count: Int, at now: Instant) -> [Int64] {
+    /// Returns the offsets of the records that a member gets next, in order: none that `avoided` had last.
+    package mutating func choose(max count: Int, avoiding avoided: Int32? = nil) -> [Int64] {
         guard count > 0, hasStoredStart else { return [] }
         var queues = [[Int64]](repeating: [], count: settings.hasPriorities ? Int(RecordTraits.priorityMax) + 1 : 1)
         var busyKeys = heldKeys
-        var index = 0
+        var run = runs.run(from: startOffset)
         for record in traits.records {
-            while index < runs.all.count, runs.all[index].last < record.offset { index += 1 }
-            guard index < runs.all.count else { break }
-            let condition = runs.all[index].condition
+            if run?.last ?? .max < record.offset { run = runs.run(from: record.offset) }
+            guard let condition = run?.condition, record.offset < expiriesEnd else { break }
             if condition.state.isFinal { continue }
             if settings.isOrderedByKey, record.key != 0, !busyKeys.insert(record.key).inserted { continue }
-            guard condition.isDeliverable(at: now) else { continue }
+            guard condition.isDeliverable(avoiding: avoided) else { continue }
             queues[settings.hasPriorities ? Int(record.priority) : 0].append(record.offset)
             if !settings.hasPriorities, queues[0].count == count { break }
         }
@@ -73,10 +72,10 @@ extension SharePartition {
     /// Leaves out records that have failed often, unless the first one has. Then returns it, with at most a part of the records
     /// that were delivered as often.
     private func withoutSuspects(_ chosen: [Int64]) -> [Int64] {
-        let counts = chosen.map { runs.all[runs.index(of: $0)].condition.failureCount }
+        let counts = chosen.map { runs.run(from: $0)?.condition.failureCount ?? 0 }
         guard let first = counts.first else { return [] }
         let alike = counts.prefix { $0 == first }.count
-        let companionCount = Int(runs.all[runs.index(of: chosen[0])].condition.companionCount)
+        let companionCount = Int(runs.run(from: chosen[0])?.condition.companionCount ?? 0)
         if let part = settings.partCount(of: companionCount > 0 ? companionCount : alike, after: first) {
             return Array(chosen.prefix(min(part, alike)))
         }
@@ -89,7 +88,7 @@ extension SharePartition {
         guard settings.isOrderedByKey else { return [] }
         var keys: Set<UInt64> = []
         var index = 0
-        for run in runs.all where run.condition.state == .acquired {
+        for run in runs.all(.acquired) {
             while index < traits.records.count, traits.records[index].offset < run.first { index += 1 }
             while index < traits.records.count, traits.records[index].offset <= run.last {
                 if traits.records[index].key != 0 { keys.insert(traits.records[index].key) }

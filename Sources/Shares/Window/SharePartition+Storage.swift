@@ -23,20 +23,17 @@ extension SharePartition {
         guard needsWrite, !isWriting else { return nil }
         (needsWrite, writeSettings) = (false, settings)
         var write = ShareWrite(startOffset: startOffset, completeCount: 0, batches: [])
-        var (isAtStart, completeCount) = (true, 0)
+        var completeCount = counts.complete
         let settings = settings
-        runs.changeAll { run in
+        while let run = runs.run(from: write.startOffset), settings.outcome(of: run.condition).state.isFinal {
+            write.startOffset = run.last + 1
+            completeCount -= run.count
+        }
+        runs.changeAll(.changed) { run in
             let outcome = settings.outcome(of: run.condition)
-            if isAtStart, outcome.state.isFinal {
-                write.startOffset = run.last + 1
-            } else {
-                isAtStart = false
-                if outcome.state.isFinal { completeCount += run.count }
-                if run.condition.storage == .changed { write.add(run, outcome, moment) }
-            }
-            guard run.condition.storage == .changed else { return false }
+            if outcome.state.isFinal, !run.condition.state.isFinal { completeCount += run.count }
+            if run.first >= write.startOffset { write.add(run, outcome, moment) }
             run.condition.storage = .inWrite
-            return true
         }
         precondition((startOffset...endOffset).contains(write.startOffset), "a write moves the start within the window")
         write.completeCount = Int32(clamping: completeCount)
@@ -50,16 +47,19 @@ extension SharePartition {
     /// with the next write. Returns what members that wait can get.
     package mutating func finishWrite(isStored: Bool, _ moment: Moment) -> Returned {
         var (returned, hasMore) = (Returned(), needsWrite || (!isStored && !hasStoredStart))
-        let wasFull = room(at: moment.now) == 0
+        let wasFull = room == 0
         let settings = writeSettings ?? settings
         writeSettings = nil
-        runs.changeAll { run in
-            guard run.condition.storage == .inWrite else { return false }
+        runs.changeAll(.inWrite) { run in
             if isStored {
                 run.condition = settings.outcome(of: run.condition)
                 run.condition.storage = .stored
+                if run.condition.state == .archived, let cause = run.condition.cause {
+                    returned.givenUp.append(
+                        GivenUp(range: run.first...run.last, cause: cause, deliveryCount: run.condition.deliveryCount))
+                }
                 if run.condition.state.isFinal { run.condition.finish() }
-                returned.isDeliverable = returned.isDeliverable || run.condition.isDeliverable(at: moment.now)
+                returned.isDeliverable = returned.isDeliverable || run.condition.isDeliverable
             } else if run.condition.state == .acquired {
                 if run.condition.acknowledgeType == .accept { run.condition.wasAccepted = true }
                 run.condition.acknowledgeType = nil
@@ -69,13 +69,15 @@ extension SharePartition {
                 run.condition.storage = .changed
                 hasMore = true
             }
-            return true
         }
         needsWrite = hasMore
         if isStored, !hasStoredStart { (hasStoredStart, returned.isDeliverable) = (true, true) }
         // A record that is done makes room in the window, and the next record with its key can be delivered.
-        if isStored, settings.needsTraits || (wasFull && room(at: moment.now) > 0) { returned.isDeliverable = true }
-        if isStored { removeFinished() } else { takeBack(moment, &returned) { $0.isHeld && $0.lockEnd <= moment.now } }
+        if isStored, settings.needsTraits || (wasFull && room > 0) { returned.isDeliverable = true }
+        if isStored { removeFinished() }
+        // Locks and delays may have ended while the write was in flight.
+        let due = expire(moment)
+        (returned.lostCount, returned.isDeliverable) = (due.lostCount, returned.isDeliverable || due.isDeliverable)
         return returned
     }
 
@@ -84,38 +86,33 @@ extension SharePartition {
     /// The next records that need dead letters, at most `max`; nil if there are none.
     package func nextDeadLetters(max count: Int) -> (range: ClosedRange<Int64>, deliveryCount: Int16, cause: DeadLetterCause)? {
         // The state is stored first, so that a new leader writes the letter if this one cannot.
-        guard let run = runs.all.first(where: { $0.condition.state == .archiving && $0.condition.storage == .stored }) else {
-            return nil
-        }
+        guard let run = runs.first(.needsLetter) else { return nil }
         let last = run.first + min(Int64(count), Int64(run.count)) - 1
-        return (run.first...last, run.condition.deliveryCount, run.condition.cause)
+        return (run.first...last, run.condition.deliveryCount, run.condition.cause ?? .rejected)
     }
 
     /// The dead letters of `range` are written, or the group has no topic for them any more. Returns what members that wait can get.
     package mutating func finishDeadLetters(_ range: ClosedRange<Int64>, _ moment: Moment) -> Returned {
-        let wasFull = room(at: moment.now) == 0
+        let wasFull = room == 0
         runs.change([range], { $0 }) { condition, _ in
             guard condition.state == .archiving else { return }
-            condition.state = .archived
-            condition.storage = .changed
+            condition.archive()
         }
         needsWrite = true
-        return Returned(isDeliverable: settings.needsTraits || (wasFull && room(at: moment.now) > 0))
+        return Returned(isDeliverable: settings.needsTraits || (wasFull && room > 0))
     }
 }
 
 extension ShareWrite {
     fileprivate mutating func add(_ run: ShareRun, _ outcome: ShareCondition, _ moment: Moment) {
         var notBefore: Timestamp?
-        if outcome.isDelayed(at: moment.now) {
+        if outcome.isDelayed, outcome.notBefore > moment.now {
             notBefore = Timestamp(milliseconds: moment.wallClock.milliseconds + (outcome.notBefore - moment.now).wholeMilliseconds)
         }
-        let batch = ShareStateBatch(
+        var batch = ShareStateBatch(
             first: run.first, last: run.last, state: outcome.state, deliveryCount: outcome.deliveryCount, notBefore: notBefore)
-        if let last = batches.last, last.last + 1 == batch.first, last.state == batch.state,
-            last.deliveryCount == batch.deliveryCount,
-            last.notBefore == batch.notBefore
-        {
+        if outcome.state == .archiving, outcome.cause == .expired || outcome.cause == .overflow { batch.cause = outcome.cause }
+        if let last = batches.last, last.last + 1 == batch.first, last.isLike(batch) {
             batches[batches.count - 1].last = batch.last
         } else {
             batches.append(batch)

@@ -7,8 +7,9 @@
 //     acquired → available    released, or lock ended, or member gone
 //     acquired → acknowledged accepted
 //     acquired → archived     rejected or delivered too often; with dead letters by way of `archiving`
+//     available → archived    expired, or the oldest of a full queue; also by way of `archiving`
 //
-// In this folder: `ShareRun` has the runs of equal records, and the extensions have what members, time, storage and order do.
+// In this folder: `ShareRuns` has the runs of equal records, and the extensions have what members, time, storage, order and limits do.
 
 package import Basics
 package import Coordination
@@ -23,7 +24,7 @@ package struct SharePartition: Sendable {
             precondition(oldValue <= startOffset && startOffset <= endOffset, "the start of a window only rises, up to its end")
         }
     }
-    /// The next offset that no member has had yet.
+    /// No member has had a record from here on.
     package private(set) var endOffset: Int64
     /// The log has no records below this offset.
     var logStartOffset: Int64 = 0
@@ -38,6 +39,8 @@ package struct SharePartition: Sendable {
     var writeSettings: ShareSettings?
     /// Keys and priorities of the records, if the group orders by them.
     var traits = ShareTraits()
+    /// The unfinished records below this offset have their expiries. Members get no others.
+    package internal(set) var expiriesEnd = Int64.max
 
     /// The window at the start of a group: nothing was delivered yet.
     package init(startOffset: Int64, stateEpoch: Int32, _ settings: ShareSettings) {
@@ -64,8 +67,9 @@ package struct SharePartition: Sendable {
             if batch.state == .available, settings.isSuspect(after: batch.deliveryCount) {
                 condition.companionCount = Int32(clamping: batch.last - batch.first + 1)
             }
-            if batch.state == .archiving, batch.deliveryCount >= settings.deliveryCountLimit {
-                condition.cause = .tooManyDeliveries
+            if batch.state == .archiving {
+                condition.cause =
+                    batch.cause ?? (batch.deliveryCount >= settings.deliveryCountLimit ? .tooManyDeliveries : .rejected)
             }
             if let notBefore = batch.notBefore, notBefore > moment.wallClock {
                 condition.notBefore = moment.now + .milliseconds(notBefore.milliseconds - moment.wallClock.milliseconds)
@@ -78,7 +82,7 @@ package struct SharePartition: Sendable {
     /// Adds the records up to `last` to the window.
     mutating func extend(through last: Int64, _ condition: ShareCondition = ShareCondition()) {
         guard last >= endOffset else { return }
-        precondition(runs.all.last?.last ?? startOffset - 1 == endOffset - 1, "the runs of a window reach its end")
+        precondition(runs.last ?? startOffset - 1 == endOffset - 1, "the runs of a window reach its end")
         runs.append(ShareRun(first: endOffset, last: last, condition: condition))
         endOffset = last + 1
     }
@@ -99,28 +103,19 @@ package struct SharePartition: Sendable {
 
     /// How many records that nobody has had may be delivered. `limit` is the number that the window never exceeds, not even to
     /// deliver a whole record batch.
-    func space(at now: Instant) -> (room: Int, limit: Int) {
-        var (unfinished, delayed) = (0, 0)
-        for run in runs.all where !run.condition.state.isFinal {
-            unfinished += run.count
-            if run.condition.isDelayed(at: now) { delayed += run.count }
-        }
+    var space: (room: Int, limit: Int) {
+        let unfinished = counts.unfinished
         // Delayed records leave their places to others.
-        let occupied = settings.retry.freesWindow ? unfinished - min(delayed, settings.delayedMax) : unfinished
+        let occupied = settings.retry.freesWindow ? unfinished - min(counts.delayed, settings.delayedMax) : unfinished
         let limit = max(0, settings.unfinishedMax - unfinished)
         return (min(limit, max(0, settings.windowMax - occupied)), limit)
     }
 
-    package func room(at now: Instant) -> Int { space(at: now).room }
+    package var room: Int { space.room }
 
     /// The time until the next delayed record, if all unfinished ones are delayed and leave no room for others; else nil.
     package func delayWithoutRoom(at now: Instant) -> Duration? {
-        var next: Instant?
-        for run in runs.all where !run.condition.state.isFinal {
-            guard run.condition.isDelayed(at: now) else { return nil }
-            next = min(next ?? run.condition.notBefore, run.condition.notBefore)
-        }
-        guard let next, room(at: now) == 0 else { return nil }
+        guard counts.delayed == counts.unfinished, room == 0, let next = nextDeadline else { return nil }
         return next - now
     }
 
@@ -147,43 +142,7 @@ package struct SharePartition: Sendable {
 
     // MARK: Explanation
 
-    /// What the records of the window wait for.
-    package struct Counts: Hashable, Sendable {
-        /// With members.
-        package var acquired = 0
-        /// Delivered before, or skipped, and free for any member.
-        package var available = 0
-        /// Waiting for their next delivery.
-        package var delayed = 0
-        /// Waiting for their dead letters.
-        package var archiving = 0
-        /// Done, behind a record that is not.
-        package var complete = 0
-
-        package init() {}
-
-        package static func += (left: inout Counts, right: Counts) {
-            left.acquired += right.acquired
-            left.available += right.available
-            left.delayed += right.delayed
-            left.archiving += right.archiving
-            left.complete += right.complete
-        }
-    }
-
-    package func counts(at now: Instant) -> Counts {
-        var counts = Counts()
-        for run in runs.all {
-            switch run.condition.state {
-            case .available:
-                if run.condition.isDelayed(at: now) { counts.delayed += run.count } else { counts.available += run.count }
-            case .acquired: counts.acquired += run.count
-            case .archiving: counts.archiving += run.count
-            case .acknowledged, .archived: counts.complete += run.count
-            }
-        }
-        return counts
-    }
+    package var counts: ShareCounts { runs.counts }
 
     /// The first record that is not done, and what it waits for.
     package struct Oldest: Hashable, Sendable {
@@ -197,7 +156,7 @@ package struct SharePartition: Sendable {
     }
 
     package func oldest(at now: Instant) -> Oldest? {
-        guard let run = runs.all.first(where: { !$0.condition.state.isFinal }) else { return nil }
+        guard let run = runs.first(.unfinished) else { return nil }
         let end = run.condition.state == .acquired ? run.condition.lockEnd : run.condition.notBefore
         return Oldest(
             offset: run.first, state: run.condition.state, deliveryCount: run.condition.deliveryCount,
@@ -206,13 +165,12 @@ package struct SharePartition: Sendable {
 
     /// Records that the holders have.
     package func heldCount(by holders: [Int32]) -> Int {
-        runs.all.reduce(0) { $1.condition.isHeld && holders.contains($1.condition.holder) ? $0 + $1.count : $0 }
+        runs.all(.acquired).reduce(0) { $1.condition.isHeld && holders.contains($1.condition.holder) ? $0 + $1.count : $0 }
     }
 
     /// The state of the record at `offset`, as members see it; nil outside of the window.
     package func state(of offset: Int64) -> (state: ShareRecordState, deliveryCount: Int16)? {
-        let index = runs.index(of: offset)
-        guard index < runs.all.count, runs.all[index].first <= offset else { return nil }
-        return (runs.all[index].condition.state, runs.all[index].condition.deliveryCount)
+        guard let run = runs.run(from: offset), run.first <= offset else { return nil }
+        return (run.condition.state, run.condition.deliveryCount)
     }
 }

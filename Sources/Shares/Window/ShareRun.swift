@@ -16,10 +16,13 @@ package enum AcknowledgeType: Int8, Sendable {
     case renew
 }
 
-/// Why a record was given up.
-package enum DeadLetterCause: UInt8, Sendable {
-    case rejected
+/// Why a record was given up. The numbers are those of the stored state.
+package enum DeadLetterCause: Int8, CaseIterable, Sendable {
+    case rejected = 0
     case tooManyDeliveries
+    case expired
+    /// It was the oldest of a queue beyond its limit.
+    case overflow
 }
 
 /// The state of a record, and what belongs to it.
@@ -35,12 +38,13 @@ struct ShareCondition: Hashable, Sendable {
     var state = ShareRecordState.available
     /// How often the record was delivered.
     var deliveryCount: Int16 = 0
-    /// The holder of an acquired record: a member on one connection.
+    /// The holder of an acquired record: a member on one connection. Of an available record the holder that had it last, or 0.
     var holder: Int32 = 0
     /// What the holder said of an acquired record. It has no effect before it is stored.
     var acknowledgeType: AcknowledgeType?
     var storage = Storage.stored
-    var cause = DeadLetterCause.rejected
+    /// Why the record is archiving, or archived without a dead letter.
+    var cause: DeadLetterCause?
     /// The holder has accepted the record, and that could not be stored. So the delivery was no failure.
     var wasAccepted = false
     /// Deliveries that were no failures. Only the leader that has seen them knows them.
@@ -49,8 +53,10 @@ struct ShareCondition: Hashable, Sendable {
     var companionCount: Int32 = 0
     /// End of the lock of an acquired record.
     var lockEnd = Instant.none
-    /// When an available record may be delivered; `.none` if at once.
+    /// When the delay of an available record ends; `.none` if it has no delay.
     var notBefore = Instant.none
+    /// From when on the record is given up instead of delivered.
+    var expiry = Instant.distantFuture
 
     /// Deliveries that count against the limit.
     var failureCount: Int16 { deliveryCount - min(excusedCount, deliveryCount) }
@@ -71,8 +77,11 @@ struct ShareCondition: Hashable, Sendable {
         state = .archived
     }
 
-    func isDeliverable(at now: Instant) -> Bool { state == .available && notBefore <= now }
-    func isDelayed(at now: Instant) -> Bool { state == .available && notBefore > now }
+    var isDeliverable: Bool { state == .available && notBefore == .none }
+    var isDelayed: Bool { state == .available && notBefore != .none }
+
+    /// Whether a member gets the record that shall get none which `avoided` had last.
+    func isDeliverable(avoiding avoided: Int32?) -> Bool { isDeliverable && holder != avoided }
 }
 
 struct ShareRun: Hashable, Sendable {
@@ -92,97 +101,75 @@ extension Instant {
     static let none = Instant(nanoseconds: .min)
 }
 
-/// The runs of a window, in order and without holes.
-struct ShareRuns: Hashable, Sendable {
-    /// `all[i].last + 1 == all[i + 1].first`.
-    private(set) var all: [ShareRun] = []
+/// What some runs have, so that a search can pass over them.
+struct RunSummary: Sendable {
+    struct Kinds: OptionSet, Sendable {
+        let rawValue: UInt8
 
-    /// Returns the index of the run with `offset`, or of the first one behind it.
-    func index(of offset: Int64) -> Int {
-        var (low, high) = (0, all.count)
-        while low < high {
-            let middle = (low + high) / 2
-            if all[middle].last < offset { low = middle + 1 } else { high = middle }
-        }
-        return low
+        static let unfinished = Kinds(rawValue: 1)
+        /// Delayed or not.
+        static let available = Kinds(rawValue: 2)
+        static let deliverable = Kinds(rawValue: 4)
+        static let acquired = Kinds(rawValue: 8)
+        /// Archiving, and stored so.
+        static let needsLetter = Kinds(rawValue: 16)
+        static let changed = Kinds(rawValue: 32)
+        static let inWrite = Kinds(rawValue: 64)
     }
 
-    /// Appends a run that begins behind the last one.
-    mutating func append(_ run: ShareRun) { ShareRuns.append(run, to: &all) }
+    var kinds: Kinds = []
+    /// The first end of a lock or a delay, or the first expiry of an available record.
+    var deadline = Instant.distantFuture
 
-    private static func append(_ run: ShareRun, to runs: inout [ShareRun]) {
-        precondition(run.first <= run.last, "a run has records")
-        precondition(runs.isEmpty || runs[runs.count - 1].last + 1 == run.first, "the runs of a window have no holes")
-        if let last = runs.last, last.condition == run.condition {
-            runs[runs.count - 1].last = run.last
-        } else {
-            runs.append(run)
+    init() {}
+
+    init(_ condition: ShareCondition) {
+        switch condition.state {
+        case .available:
+            kinds = condition.isDelayed ? [.unfinished, .available] : [.unfinished, .available, .deliverable]
+            deadline = condition.isDelayed ? min(condition.notBefore, condition.expiry) : condition.expiry
+        case .acquired:
+            kinds = [.unfinished, .acquired]
+            if condition.isHeld { deadline = condition.lockEnd }
+        case .archiving: kinds = condition.storage == .stored ? [.unfinished, .needsLetter] : .unfinished
+        case .acknowledged, .archived: break
         }
+        if condition.storage != .stored { kinds.formUnion(condition.storage == .changed ? .changed : .inWrite) }
     }
 
-    /// Removes the first runs that fulfil the condition, and returns the offset behind the last of them.
-    mutating func removeFirst(while isRemoved: (ShareCondition) -> Bool) -> Int64? {
-        let count = all.prefix { isRemoved($0.condition) }.count
-        guard count > 0 else { return nil }
-        defer { all.removeFirst(count) }
-        return all[count - 1].last + 1
+    static func + (left: RunSummary, right: RunSummary) -> RunSummary {
+        var sum = left
+        (sum.kinds, sum.deadline) = (left.kinds.union(right.kinds), min(left.deadline, right.deadline))
+        return sum
     }
+}
 
-    /// Changes all runs for which `change` returns true.
-    mutating func changeAll(_ change: (inout ShareRun) -> Bool) {
-        var hasChanged = false
-        for index in all.indices where change(&all[index]) { hasChanged = true }
-        guard hasChanged else { return }
-        var joined: [ShareRun] = []
-        joined.reserveCapacity(all.count)
-        for run in all { ShareRuns.append(run, to: &joined) }
-        all = joined
-    }
+/// What the records of a window wait for.
+package struct ShareCounts: Hashable, Sendable {
+    /// With members.
+    package var acquired = 0
+    /// Free for any member, and never delivered: the window has them since their keys or their expiries were read.
+    package var fresh = 0
+    /// Delivered before, and free for any member.
+    package var available = 0
+    /// Waiting for their next delivery.
+    package var delayed = 0
+    /// Waiting for their dead letters.
+    package var archiving = 0
+    /// Done, behind a record that is not.
+    package var complete = 0
 
-    /// Changes the records of `items`, whose ranges are in order and do not overlap. Records outside of the window are left out.
-    mutating func change<Item>(
-        _ items: [Item], _ range: (Item) -> ClosedRange<Int64>, _ change: (inout ShareCondition, Item) -> Void
-    ) {
-        guard let head = items.first else { return }
-        // The neighbours on both sides may join the changed runs.
-        let start = max(0, index(of: range(head).lowerBound) - 1)
-        var (end, next) = (start, 0)
-        var changed: [ShareRun] = []
-        while end < all.count {
-            let isBehind = next == items.count
-            ShareRuns.split(all[end], items, &next, range, change, into: &changed)
-            end += 1
-            if isBehind { break }
-        }
-        if end - start == changed.count {
-            for index in changed.indices { all[start + index] = changed[index] }
-        } else {
-            all.replaceSubrange(start..<end, with: changed)
-        }
-    }
+    package init() {}
 
-    /// Adds `run` to `changed`, in parts where the items from `next` on change some of it.
-    private static func split<Item>(
-        _ run: ShareRun, _ items: [Item], _ next: inout Int, _ range: (Item) -> ClosedRange<Int64>,
-        _ change: (inout ShareCondition, Item) -> Void, into changed: inout [ShareRun]
-    ) {
-        var rest = run
-        while next < items.count, case let wanted = range(items[next]), wanted.lowerBound <= rest.last {
-            if rest.first < wanted.lowerBound {
-                append(ShareRun(first: rest.first, last: wanted.lowerBound - 1, condition: rest.condition), to: &changed)
-                rest.first = wanted.lowerBound
-            }
-            let last = min(rest.last, wanted.upperBound)
-            if last >= rest.first {
-                var part = ShareRun(first: rest.first, last: last, condition: rest.condition)
-                change(&part.condition, items[next])
-                append(part, to: &changed)
-                rest.first = last + 1
-            }
-            guard wanted.upperBound <= rest.last else { break }
-            next += 1
-            if rest.first > rest.last { return }
+    package var unfinished: Int { acquired + fresh + available + delayed + archiving }
+
+    mutating func add(_ count: Int, _ condition: ShareCondition) {
+        switch condition.state {
+        case .available where condition.isDelayed: delayed += count
+        case .available: if condition.deliveryCount == 0 { fresh += count } else { available += count }
+        case .acquired: acquired += count
+        case .archiving: archiving += count
+        case .acknowledged, .archived: complete += count
         }
-        if rest.first <= rest.last { append(rest, to: &changed) }
     }
 }

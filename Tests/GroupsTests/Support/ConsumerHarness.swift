@@ -125,7 +125,7 @@ final class ConsumerHarness {
     func change(_ change: (inout ClusterImage) -> Void) {
         let before = image
         change(&image)
-        group.topicsChanged(TopicChanges(from: before, to: image), image)
+        group.topicsChanged(TopicChanges(from: before, to: image, ImageChanges(from: before, to: image)), image)
     }
 
     /// A group to which all records were replayed.

@@ -120,8 +120,8 @@ final class ShareOracle {
         if stored < lastStart { violate("the stored start fell from \(lastStart) to \(stored)") }
         for offset in lastStart..<max(lastStart, stored) where log.hasRecord(at: offset) { checkDone(offset) }
         lastStart = max(stored, lastStart)
-        let counts = window.counts(at: now)
-        let total = counts.acquired + counts.available + counts.delayed + counts.archiving + counts.complete
+        let counts = window.counts
+        let total = counts.unfinished + counts.complete
         if Int64(total) != window.endOffset - window.startOffset { violate("the window has \(total) states for its offsets") }
         guard !window.isWriting, !window.needsWrite else { return }
         for offset in window.startOffset..<window.endOffset where offset >= stored {

@@ -195,13 +195,7 @@ package final class ShareOutage {
     }
 
     private func ask<Request: RequestMessage>(_ request: Request, version: Int16, at node: String) -> Request.Response? {
-        let peer = Peer("operator", world, internet, to: SocketAddress(host: node, port: 9092))
-        var result: (isDone: Bool, response: Request.Response?) = (false, nil)
-        peer.loop.enter(after: 0) {
-            peer.connect { _ in peer.call(request, version: version) { result = (true, $0) } }
-        }
-        _ = world.run(seconds: 30) { result.isDone }
-        return result.response
+        Peer("operator", world, internet, to: SocketAddress(host: node, port: 9092)).ask(request, version: version, in: world)
     }
 
     private func worker(_ name: String, at node: Machine) -> ShareWorker {

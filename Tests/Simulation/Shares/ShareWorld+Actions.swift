@@ -25,7 +25,7 @@ extension ShareWorld {
     private func fetchNext(_ index: Int, _ limits: ShareAcquireLimits) -> [ShareAcquiredRange] {
         var selection = ShareSelection(limits, settings)
         var next = window.startOffset
-        while !selection.isComplete, let (first, last) = window.deliverable(from: next, at: now), first < log.end {
+        while !selection.isComplete, let (first, last) = window.deliverable(from: next), first < log.end {
             let batches = log.read(from: first, count: last.map { Int($0 - first + 1) } ?? limits.recordsMax)
             guard let end = batches.last?.last else { break }
             window.acquire(batches, from: first, for: members[index].holder, &selection, moment)
@@ -35,7 +35,7 @@ extension ShareWorld {
     }
 
     private func fetchInOrder(_ index: Int, _ limits: ShareAcquireLimits) -> [ShareAcquiredRange] {
-        while let next = window.nextTraits(at: now), next < log.end {
+        while let next = window.nextTraits, next < log.end {
             let batches = log.read(from: next, count: 40)
             guard let last = batches.last?.last else { break }
             let records = batches.filter { !$0.isVoid }.flatMap { $0.first...$0.last }.map { offset in
@@ -43,7 +43,7 @@ extension ShareWorld {
             }
             window.add(records, through: last)
         }
-        let chosen = window.choose(max: limits.recordsMax, at: now)
+        let chosen = window.choose(max: limits.recordsMax)
         let missing = Set(chosen.filter { !log.hasRecord(at: $0) })
         return window.acquire(chosen, missing: missing, for: members[index].holder, moment)
     }

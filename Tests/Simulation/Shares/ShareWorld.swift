@@ -168,7 +168,7 @@ package final class ShareWorld {
             if window.startOffset >= lastRecord, !window.needsWrite { return }
             pass(.milliseconds(500))
         }
-        oracle.violate("the window stays at \(window.startOffset), and the log ends at \(log.end): \(window.counts(at: now))")
+        oracle.violate("the window stays at \(window.startOffset), and the log ends at \(log.end): \(window.counts)")
     }
 
     /// The offset behind the last record that members can get.

@@ -10,6 +10,7 @@ enum ShareGroupPage {
         var progress: GroupLagReport
         /// What the leaders of the partitions know, which is nothing before a member reads.
         var records: [TopicPartition: ShareRecords]
+        var losses: [(partition: TopicPartition, text: String)]
         var letters: DeadLetterTopic?
 
         var group: DescribedGroup { progress.group }
@@ -27,7 +28,7 @@ enum ShareGroupPage {
         let body: Html = """
             \(Layout.path(("Groups", "groups")))
             <div class="title"><h1>\(name)</h1></div>
-            \(letterNote(report))\(verdict(report))
+            \(letterNote(report))\(lossNotes(report))\(verdict(report))
             \(Layout.facts([
                 ("Not finished", "\(Figures.count(report.lag, "record"))"),
                 ("Oldest", "\(report.age.map { TimeExpression.text($0) } ?? "–")"), ("Ready", count(ready(report), report)),
@@ -50,7 +51,8 @@ enum ShareGroupPage {
         let settings: [ConfigEntry]? = try? link.person.ask { $0.describeConfigs(.group(link.group), completion: $1) }
         let topic = settings?.first { $0.name == DeadLetterTopic.nameKey }?.value ?? ""
         return Report(
-            progress: progress, records: Dictionary(records.map { ($0.partition, $0) }) { first, _ in first },
+            progress: progress, records: Dictionary(records.filter(\.isCounted).map { ($0.partition, $0) }) { first, _ in first },
+            losses: records.flatMap { records in records.losses.map { (records.partition, $0) } },
             letters: topic.isEmpty ? nil : try? DeadLetterTopic(topic, link.person))
     }
 
@@ -64,6 +66,11 @@ enum ShareGroupPage {
             <strong>\(Figures.count(letters.waitingCount, "dead letter")).</strong> The group has given up these records.
             <a href="dead-letters?name=\(query: letters.name)">See why, and put them back</a>.
             """)
+    }
+
+    private static func lossNotes(_ report: Report) -> Html {
+        report.losses.prefix(problemsMax).map { Layout.note(.warning, "<strong>\($0.partition.description):</strong> \($0.text).") }
+            .joined()
     }
 
     private static func verdict(_ report: Report) -> Html {

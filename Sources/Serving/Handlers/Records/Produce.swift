@@ -180,6 +180,10 @@ enum ProduceHandler {
         case .batch(let error, _): ProduceError(code: error.kind.code, message: error.message)
         case .log(.storage(.file(let error))) where error.kind == .noSpace:
             ProduceError(code: .kafkaStorageError, message: "The disk of the broker is full.")
+        case .log(.queueIsFull):
+            ProduceError(
+                code: AppendError.queueIsFull.code,
+                message: "The queue is full: start workers, or raise martlet.queue.max.records or .bytes of the topic.")
         case .log(let error): ProduceError(code: error.code)
         case .timedOut: ProduceError(code: .requestTimedOut)
         case .refused(let reason): reason as? ProduceError ?? ProduceError(code: .unknownServerError)

@@ -1,0 +1,83 @@
+// The rules for topics that are queues, or have an expiry or a length. A broker of Apache Kafka or of an older release would obey none of it,
+// so it gets no replica of them.
+
+import Basics
+import ClusterImage
+import Configuration
+import WireProtocol
+
+extension Controller {
+    /// Returns the configuration of a topic with all that a queue has written out. With one replica only a sync keeps a record.
+    func withQueueDefaults(_ configuration: [String: String], replicas: [[NodeId]], isNew: Bool) -> [String: String] {
+        guard QueueConfiguration(configuration).isQueue else { return configuration }
+        var defaults = QueueConfiguration.topicDefaults
+        if isNew, replicas.first?.count == 1 { defaults["durability"] = "fsync" }
+        return configuration.merging(defaults) { own, _ in own }
+    }
+
+    /// Checks the settings of queues in the configuration of the topic `name`, whose partitions have these replicas.
+    func checkQueue(_ name: String, _ configuration: [String: String], replicas: [[NodeId]]) throws(ApiError) {
+        let queue = QueueConfiguration(configuration)
+        guard queue.isUsed else { return }
+        guard !TopicName.isInternal(name) else { throw ApiError(.invalidConfig, "\(name) is internal, and cannot be a queue.") }
+        if queue.isQueue, replicas.count > 1 { throw Controller.tooManyPartitions(ofQueue: name) }
+        if queue.isQueue, splitList(configuration["cleanup.policy"] ?? "").contains("compact") {
+            throw ApiError(.invalidConfig, "A queue cannot be compacted: that would delete records which nobody has done.")
+        }
+        let groups = queue.groups(ofTopic: name)
+        if queue.hasLimit, groups.isEmpty {
+            throw ApiError(
+                .invalidConfig,
+                "A limit counts the records that share groups have not done, and the topic names none: set"
+                    + " \(QueueConfiguration.groupsKey), too, or \(QueueConfiguration.queueKey)=true.")
+        }
+        guard groups.count <= Controller.queueGroupsMax else {
+            throw ApiError(.invalidConfig, "\(QueueConfiguration.groupsKey) may name at most \(Controller.queueGroupsMax) groups.")
+        }
+        try checkKnowQueues(replicas.joined(), .invalidConfig)
+    }
+
+    private static let queueGroupsMax = 100
+
+    static func tooManyPartitions(ofQueue name: String) -> ApiError {
+        ApiError(
+            .invalidPartitions,
+            "The queue \(name) can have one partition only, since its order and its length are those of one log. Any number of workers"
+                + " can share it.")
+    }
+
+    /// The settings of queues that a topic has.
+    func queue(_ topic: String) -> QueueConfiguration { QueueConfiguration(image.configuration(.topic, topic)) }
+
+    /// Throws if one of `brokers` knows no queues.
+    func checkKnowQueues(_ brokers: some Sequence<NodeId>, _ code: ErrorCode) throws(ApiError) {
+        let others = Set(brokers).filter { image.brokers[$0]?.knowsQueues == false }.sorted()
+        guard !others.isEmpty else { return }
+        let names = others.map(\.description).joined(separator: ", ")
+        throw ApiError(
+            code,
+            "\(others.count == 1 ? "Broker \(names) runs" : "Brokers \(names) run") Apache Kafka or an older release of Martlet, and"
+                + " would not obey the settings of queues. Upgrade first, or use other brokers.")
+    }
+
+    /// The records that write out what the group of the queue `name` lacks.
+    func groupRecords(ofQueue name: String) -> [VersionedRecord] {
+        let known = image.configuration(.group, name)
+        return QueueConfiguration.groupDefaults.filter { known[$0.key] == nil }.sorted { $0.key < $1.key }
+            .map { Controller.configRecord(.group, name, $0.key, $0.value) }
+    }
+
+    /// A new queue must not take over the group of somebody else.
+    func checkGroupIsFree(forQueue name: String) throws(ApiError) {
+        guard !image.configuration(.group, name).isEmpty else { return }
+        throw ApiError(
+            .invalidConfig,
+            "A queue has a group of its name, and the group '\(name)' has settings already. Remove them, or choose another name.")
+    }
+
+    /// The records that remove the settings of the group of a deleted topic, if that was a queue.
+    func groupRemoval(ofDeleted name: String) -> [VersionedRecord] {
+        guard queue(name).isQueue else { return [] }
+        return image.configuration(.group, name).keys.sorted().map { Controller.configRecord(.group, name, $0, nil) }
+    }
+}

@@ -1,0 +1,23 @@
+// Which groups have to do with which topics, so that the change of a topic visits only these.
+
+struct TopicIndex: Sendable {
+    private var groups: [String: Set<String>] = [:]
+    /// The same pairs as in `groups`, by group.
+    private var topics: [String: Set<String>] = [:]
+
+    mutating func set(_ names: Set<String>, of groupId: String) {
+        let before = topics[groupId] ?? []
+        guard names != before else { return }
+        for name in before.subtracting(names) {
+            groups[name]?.remove(groupId)
+            if groups[name]?.isEmpty ?? false { groups[name] = nil }
+        }
+        for name in names { groups[name, default: []].insert(groupId) }
+        topics[groupId] = names.isEmpty ? nil : names
+    }
+
+    /// The groups of all these topics, in order.
+    func groups(of names: Set<String>) -> [String] {
+        groups.isEmpty ? [] : names.reduce(into: Set<String>()) { $0.formUnion(groups[$1] ?? []) }.sorted()
+    }
+}

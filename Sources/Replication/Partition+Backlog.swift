@@ -1,0 +1,121 @@
+// What waits in a partition for the share groups that must do it. Each group reports how far it is, from its own event loop. By that the
+// append lane refuses what exceeds a limit, and done records are deleted.
+//
+// Rule: a group that has not reported to this leader has done nothing.
+
+package import Basics
+package import Log
+import Records
+import Synchronization
+
+package struct BacklogRules: Hashable, Sendable {
+    package var groups: [String]
+    /// Limits at which appends are refused; nil for none.
+    package var recordsMax: Int?
+    package var bytesMax: Int?
+
+    package init(groups: [String], recordsMax: Int?, bytesMax: Int?) {
+        (self.groups, self.recordsMax, self.bytesMax) = (groups, recordsMax, bytesMax)
+    }
+}
+
+/// How far a group is.
+package struct GroupProgress: Hashable, Sendable {
+    /// As many records wait as the log has from this offset on.
+    package var passed = Offset.zero
+    /// Where the record at that offset is, if the topic limits bytes.
+    package var place = LogPlace.first
+    /// The group needs no record below it.
+    package var deletable = Offset.zero
+
+    package init() {}
+}
+
+struct Backlog: Sendable {
+    var rules: BacklogRules
+    /// What the groups have reported to the leader of `epoch`.
+    fileprivate var progress: [String: GroupProgress] = [:]
+    fileprivate var epoch = LeaderEpoch.none
+    /// Only the thread that has the append lane changes it.
+    fileprivate var refused = RefusedBatches()
+
+    fileprivate func progress(in epoch: LeaderEpoch) -> [GroupProgress] {
+        rules.groups.map { epoch == self.epoch ? progress[$0] ?? GroupProgress() : GroupProgress() }
+    }
+}
+
+/// The first refused batch of each idempotent producer. The log takes any sequence number from a producer that it does not know: a later
+/// batch that finds room would overtake the refused one, which could never be stored then.
+private struct RefusedBatches: Sendable {
+    private static let countMax = 10_000
+    /// A producer that does not repeat its batch for so long has given it up.
+    private static let lifetime = Duration.seconds(60)
+
+    private var first: [Int64: (epoch: Int16, sequence: Int32, until: Instant)] = [:]
+
+    func isOvertaken(by header: BatchHeader, at now: Instant) -> Bool {
+        guard let known = first[header.producerId] else { return false }
+        return known.epoch == header.producerEpoch && known.sequence < header.baseSequence && now < known.until
+    }
+
+    mutating func record(_ header: BatchHeader, isRefused: Bool, at now: Instant) {
+        guard header.hasProducerId else { return }
+        if first.count >= RefusedBatches.countMax { first = first.filter { now < $0.value.until } }
+        guard first.count < RefusedBatches.countMax || first[header.producerId] != nil else { return }
+        first[header.producerId] = isRefused ? (header.producerEpoch, header.baseSequence, now + RefusedBatches.lifetime) : nil
+    }
+}
+
+extension Partition {
+    /// Nil for a partition that no group must do.
+    package func setBacklogRules(_ rules: BacklogRules?) {
+        state.withLock { state in
+            state.limitsAppends = rules?.recordsMax != nil || rules?.bytesMax != nil
+            guard let rules else { return state.backlog = nil }
+            var backlog = state.backlog ?? Backlog(rules: rules)
+            (backlog.rules, backlog.progress) = (rules, backlog.progress.filter { rules.groups.contains($0.key) })
+            state.backlog = backlog
+        }
+    }
+
+    /// Records how far `group` is, as the leader of `epoch` knows it. Nil takes the last report back.
+    package func report(_ progress: GroupProgress?, of group: String, in epoch: LeaderEpoch) {
+        state.withLock { state in
+            guard state.leader?.epoch == epoch, var backlog = state.backlog.take() else { return }
+            if backlog.epoch != epoch { (backlog.epoch, backlog.progress) = (epoch, [:]) }
+            if backlog.rules.groups.contains(group) { backlog.progress[group] = progress }
+            state.backlog = backlog
+        }
+    }
+
+    /// No group needs a record below this offset; nil on a follower, and without groups.
+    package var deletableEnd: Offset? {
+        let ends = state.withLock { state in state.leader.flatMap { state.backlog?.progress(in: $0.epoch) } }?.map(\.deletable)
+        return ends?.min().map { min($0, highWatermark) }
+    }
+
+    /// No record at or above this offset has the header `martlet-ttl`. A leader knows that of what it has appended itself.
+    package var ttlHeadersEnd: Offset { Offset(ttlEnd.load(ordering: .acquiring)) }
+
+    /// Plans the appends that the limits have room for. An empty queue takes any batch: else one that exceeds a limit by itself could never
+    /// be stored.
+    func planWithinLimits(_ requests: [AppendRequest], _ epoch: LeaderEpoch, at now: Instant) -> PartitionLog.AppendPlan {
+        let backlog = state.withLock { $0.backlog }
+        let (rules, progress) = (backlog?.rules, backlog?.progress(in: epoch) ?? [])
+        var refused = backlog?.refused ?? RefusedBatches()
+        var records = Int(log.endOffset - max(log.startOffset, progress.map(\.passed).min() ?? .zero))
+        var bytes = rules?.bytesMax == nil || records <= 0 ? 0 : progress.map { log.byteCount(from: $0.place) }.max() ?? 0
+        func hasRoom(_ header: BatchHeader) -> Bool {
+            guard !refused.isOvertaken(by: header, at: now) else { return false }
+            let (count, size) = (records + Int(header.recordCount), bytes + header.byteCount)
+            let fits = count <= rules?.recordsMax ?? .max && size <= rules?.bytesMax ?? .max
+            let isAdmitted = fits || (records <= 0 && rules?.recordsMax != 0 && rules?.bytesMax != 0)
+            refused.record(header, isRefused: !isAdmitted, at: now)
+            if isAdmitted { (records, bytes) = (count, size) }
+            return isAdmitted
+        }
+        let plan = log.plan(requests.count, epoch: epoch, at: now, hasRoom: hasRoom) { (requests[$0].batch, requests[$0].origin) }
+        state.withLock { [refused] in $0.backlog?.refused = refused }
+        return plan
+    }
+}

@@ -1,0 +1,274 @@
+// The runs of a window, in order and without holes. No step walks over all of them: they lie in short pages, the numbers of records by state
+// are running sums, and a tree over the pages says where the changed runs are, and the deliverable ones, and the next deadline.
+
+import Basics
+
+struct ShareRuns: Sendable {
+    private static let pageMax = 24
+
+    private struct Page: Sendable {
+        /// Never empty. `runs[i].last + 1 == runs[i + 1].first`, also from one page to the next, and neighbours differ.
+        var runs: [ShareRun]
+        var summary = RunSummary()
+
+        var last: Int64 { runs[runs.count - 1].last }
+
+        mutating func summarize() {
+            summary = RunSummary()
+            for index in 0..<runs.count { summary = summary + RunSummary(runs[index].condition) }
+        }
+    }
+
+    private var pages: [Page] = []
+    /// Node `i` sums up the nodes `2 * i` and `2 * i + 1`; the root is node 1. The second half has the pages.
+    private var tree = [RunSummary(), RunSummary()]
+    private(set) var counts = ShareCounts()
+
+    /// The offset of the last record; nil if there is none.
+    var last: Int64? { pages.isEmpty ? nil : pages[pages.count - 1].last }
+    var deadline: Instant { tree[1].deadline }
+
+    // MARK: Search
+
+    /// Returns the run with `offset`, or the first one behind it.
+    func run(from offset: Int64) -> ShareRun? {
+        let page = page(of: offset)
+        return page < pages.count ? pages[page].runs[index(of: offset, in: page)] : nil
+    }
+
+    /// Returns the first run of this kind that has `offset` or lies behind it.
+    func first(_ kind: RunSummary.Kinds, from offset: Int64 = .min) -> ShareRun? {
+        var next = page(of: offset)
+        while let page = firstPage(from: next, where: { $0.kinds.contains(kind) }) {
+            for index in index(of: offset, in: page)..<pages[page].runs.count
+            where RunSummary(pages[page].runs[index].condition).kinds.contains(kind) {
+                return pages[page].runs[index]
+            }
+            next = page + 1
+        }
+        return nil
+    }
+
+    /// All runs of this kind, in order.
+    func all(_ kind: RunSummary.Kinds) -> some Sequence<ShareRun> {
+        sequence(state: Int64.min) { next in
+            let run = first(kind, from: next)
+            if let run { next = run.last + 1 }
+            return run
+        }
+    }
+
+    /// The page with `offset`, or the first one behind it.
+    private func page(of offset: Int64) -> Int {
+        var (low, high) = (0, pages.count)
+        while low < high {
+            let middle = (low + high) / 2
+            if pages[middle].last < offset { low = middle + 1 } else { high = middle }
+        }
+        return low
+    }
+
+    private func index(of offset: Int64, in page: Int) -> Int {
+        var (low, high) = (0, pages[page].runs.count)
+        while low < high {
+            let middle = (low + high) / 2
+            if pages[page].runs[middle].last < offset { low = middle + 1 } else { high = middle }
+        }
+        return low
+    }
+
+    /// `matches` must be true for a sum if it is for one of its parts, and only then.
+    private func firstPage(from page: Int, where matches: (RunSummary) -> Bool) -> Int? {
+        guard page < pages.count, matches(tree[1]) else { return nil }
+        let leaves = tree.count / 2
+        var node = page == 0 ? 1 : leaves + page
+        while true {
+            if matches(tree[node]) {
+                guard node < leaves else { return node - leaves < pages.count ? node - leaves : nil }
+                node *= 2
+            } else {
+                while node & 1 == 1 { node /= 2 }
+                guard node > 0 else { return nil }
+                node += 1
+            }
+        }
+    }
+
+    // MARK: Changes
+
+    /// Appends a run that begins behind the last one.
+    mutating func append(_ run: ShareRun) {
+        counts.add(run.count, run.condition)
+        if pages.isEmpty { pages.append(Page(runs: [])) }
+        ShareRuns.append(run, to: &pages[pages.count - 1].runs)
+        repair(pages.count - 1)
+    }
+
+    private static func append(_ run: ShareRun, to runs: inout [ShareRun]) {
+        precondition(run.first <= run.last, "a run has records")
+        precondition(runs.isEmpty || runs[runs.count - 1].last + 1 == run.first, "the runs of a window have no holes")
+        if !runs.isEmpty, runs[runs.count - 1].condition == run.condition {
+            runs[runs.count - 1].last = run.last
+        } else {
+            runs.append(run)
+        }
+    }
+
+    /// Removes the first runs that fulfil the condition, and returns the offset behind the last of them.
+    mutating func removeFirst(while isRemoved: (ShareCondition) -> Bool) -> Int64? {
+        var (end, whole) = (Int64?.none, 0)
+        while whole < pages.count {
+            let count = pages[whole].runs.prefix { isRemoved($0.condition) }.count
+            for run in pages[whole].runs[..<count] {
+                counts.add(-run.count, run.condition)
+                end = run.last + 1
+            }
+            guard count == pages[whole].runs.count else {
+                pages[whole].runs.removeFirst(count)
+                break
+            }
+            whole += 1
+        }
+        guard end != nil else { return nil }
+        if whole > 0 {
+            pages.removeFirst(whole)
+            buildTree()
+        }
+        if !pages.isEmpty { repair(0) }
+        return end
+    }
+
+    /// Changes the conditions of all runs of this kind, in order.
+    mutating func changeAll(_ kind: RunSummary.Kinds, _ change: (inout ShareRun) -> Void) {
+        changeAll(where: { $0.kinds.contains(kind) }, change)
+    }
+
+    /// Changes the conditions of all runs whose deadline has come.
+    mutating func changeAll(dueAt now: Instant, _ change: (inout ShareRun) -> Void) {
+        changeAll(where: { $0.deadline <= now }, change)
+    }
+
+    private mutating func changeAll(where matches: (RunSummary) -> Bool, _ change: (inout ShareRun) -> Void) {
+        var next = Int64.min
+        while matches(tree[1]), let page = firstPage(from: page(of: next), where: matches) {
+            var joins = false
+            for index in index(of: next, in: page)..<pages[page].runs.count {
+                var run = pages[page].runs[index]
+                guard matches(RunSummary(run.condition)) else { continue }
+                counts.add(-run.count, run.condition)
+                change(&run)
+                counts.add(run.count, run.condition)
+                pages[page].runs[index] = run
+                joins = joins || isAlike(index - 1, in: page) || isAlike(index, in: page)
+            }
+            next = pages[page].last + 1
+            if joins { pages[page].runs = joined(page...page) }
+            repair(page)
+        }
+    }
+
+    /// Changes the records of `items`, whose ranges are in order and do not overlap. Records outside of the window are left out.
+    mutating func change<Item>(
+        _ items: [Item], _ range: (Item) -> ClosedRange<Int64>, _ change: (inout ShareCondition, Item) -> Void
+    ) {
+        // The items from `next` on, and the records from `from` on, are not changed yet.
+        var (next, from) = (0, Int64.min)
+        while next < items.count, case let page = page(of: max(from, range(items[next]).lowerBound)), page < pages.count {
+            // The neighbours on both sides may join the changed runs.
+            let start = max(0, index(of: max(from, range(items[next]).lowerBound), in: page) - 1)
+            var end = start
+            var changed: [ShareRun] = []
+            while end < pages[page].runs.count {
+                let (run, isBehind) = (pages[page].runs[end], next == items.count)
+                counts.add(-run.count, run.condition)
+                ShareRuns.split(
+                    run, items, &next, { max(from, range($0).lowerBound)...range($0).upperBound }, change, into: &changed)
+                end += 1
+                if isBehind { break }
+            }
+            for run in changed { counts.add(run.count, run.condition) }
+            pages[page].runs.replaceSubrange(start..<end, with: changed)
+            from = pages[page].last + 1
+            repair(page)
+        }
+    }
+
+    /// Adds `run` to `changed`, in parts where the items from `next` on change some of it.
+    private static func split<Item>(
+        _ run: ShareRun, _ items: [Item], _ next: inout Int, _ range: (Item) -> ClosedRange<Int64>,
+        _ change: (inout ShareCondition, Item) -> Void, into changed: inout [ShareRun]
+    ) {
+        var rest = run
+        while next < items.count, case let wanted = range(items[next]), wanted.lowerBound <= rest.last {
+            if rest.first < wanted.lowerBound {
+                append(ShareRun(first: rest.first, last: wanted.lowerBound - 1, condition: rest.condition), to: &changed)
+                rest.first = wanted.lowerBound
+            }
+            let last = min(rest.last, wanted.upperBound)
+            if last >= rest.first {
+                var part = ShareRun(first: rest.first, last: last, condition: rest.condition)
+                change(&part.condition, items[next])
+                append(part, to: &changed)
+                rest.first = last + 1
+            }
+            guard wanted.upperBound <= rest.last else { break }
+            next += 1
+            if rest.first > rest.last { return }
+        }
+        if rest.first <= rest.last { append(rest, to: &changed) }
+    }
+
+    // MARK: Pages
+
+    /// After a change of a page: joins it with its neighbours, or divides it, and corrects the tree.
+    private mutating func repair(_ page: Int) {
+        let low = page > 0 && belongsToNext(page - 1) ? page - 1 : page
+        let high = page + 1 < pages.count && belongsToNext(page) ? page + 1 : page
+        guard low < high || pages[page].runs.count > ShareRuns.pageMax else { return updateTree(page) }
+        let runs = joined(low...high)
+        let count = (runs.count + ShareRuns.pageMax - 1) / ShareRuns.pageMax
+        var parts = (0..<count).map { Page(runs: Array(runs[$0 * runs.count / count..<($0 + 1) * runs.count / count])) }
+        for index in parts.indices { parts[index].summarize() }
+        pages.replaceSubrange(low...high, with: parts)
+        guard count == high - low + 1 else { return buildTree() }
+        for page in low...high { updateTree(page) }
+    }
+
+    /// Whether the run at `index` and the next one are in the page, and have the same condition.
+    private func isAlike(_ index: Int, in page: Int) -> Bool {
+        index >= 0 && index + 1 < pages[page].runs.count
+            && pages[page].runs[index].condition == pages[page].runs[index + 1].condition
+    }
+
+    private func belongsToNext(_ page: Int) -> Bool {
+        let count = pages[page].runs.count
+        return count + pages[page + 1].runs.count <= ShareRuns.pageMax / 2
+            || pages[page].runs[count - 1].condition == pages[page + 1].runs[0].condition
+    }
+
+    private func joined(_ range: ClosedRange<Int>) -> [ShareRun] {
+        var runs: [ShareRun] = []
+        runs.reserveCapacity(range.reduce(0) { $0 + pages[$1].runs.count })
+        for page in pages[range] { for run in page.runs { ShareRuns.append(run, to: &runs) } }
+        return runs
+    }
+
+    private mutating func updateTree(_ page: Int) {
+        pages[page].summarize()
+        var node = tree.count / 2 + page
+        tree[node] = pages[page].summary
+        while node > 1 {
+            node /= 2
+            tree[node] = tree[2 * node] + tree[2 * node + 1]
+        }
+    }
+
+    /// For another number of pages.
+    private mutating func buildTree() {
+        var leaves = 1
+        while leaves < pages.count { leaves *= 2 }
+        if tree.count != 2 * leaves { tree = Array(repeating: RunSummary(), count: 2 * leaves) }
+        for page in 0..<leaves { tree[leaves + page] = page < pages.count ? pages[page].summary : RunSummary() }
+        for node in (1..<leaves).reversed() { tree[node] = tree[2 * node] + tree[2 * node + 1] }
+    }
+}

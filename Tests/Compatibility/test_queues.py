@@ -1,0 +1,220 @@
+"""Queues on one node, with kcat, confluent-kafka and our commands: expiry, limits, one worker at a time, and what is done goes."""
+import json
+import subprocess
+import sys
+import threading
+
+import pytest
+from confluent_kafka import AcknowledgeType, Producer
+from conftest import BINARY, ROOT, until
+from share_groups import SETTINGS, martlet, produce, share_consumer
+
+
+@pytest.fixture
+def node(make_broker):
+    return make_broker(*SETTINGS)
+
+
+def lines(numbers):
+    return "".join(f"{number}\n" for number in numbers)
+
+
+def counts(node, name="jobs"):
+    found = json.loads(martlet(node, "queue", "describe", name, "-o", "json").stdout)
+    return found["ready"], found["unacked"], found["delayed"], found["dead"]
+
+
+def letters(node, topic):
+    """The value and the reason of each dead letter. Unlike `counts`, reading them does not wake the queue."""
+    found = martlet(node, "consume", topic, "--offset", "start", "-e", "-f", "%s\\t%h\\n", check=False).stdout.splitlines()
+    return [(line.split("\t")[0], line.rsplit("message=", 1)[1]) for line in found]
+
+
+def kcat(node, topic, text, *options):
+    subprocess.run(["kcat", "-P", "-b", node.address, "-t", topic, *options], input=text, text=True, check=True, timeout=60)
+
+
+def take(consumer, count, kind=AcknowledgeType.ACCEPT):
+    values = []
+
+    def poll():
+        for message in consumer.poll(0.2):
+            values.append(message.value().decode())
+            consumer.acknowledge(message, kind)
+        consumer.commit_sync(10)
+        return len(values) >= count
+    until(poll)
+    return values
+
+
+def test_a_queue_from_its_creation_to_its_deletion(node):
+    martlet(node, "queue", "create", "jobs", "--tries", "3", "--delays", "1h", "--dead-letters", "--ttl", "1h")
+    assert "exists already" in martlet(node, "queue", "create", "jobs", check=False).stderr
+    martlet(node, "queue", "publish", "jobs", input=lines(range(6)))
+    assert martlet(node, "queue", "get", "jobs", "-n", "2").stdout == "0\n1\n"
+    martlet(node, "work", "queue.jobs", "-n", "2", "--exec", "test $(cat) = 2 && exit 65 || exit 1")
+    until(lambda: counts(node) == (2, 0, 1, 1))
+    assert martlet(node, "queue", "list", "--no-headers").stdout.split() == ["jobs", "2", "0", "1", "1"]
+    martlet(node, "queue", "purge", "jobs", "-y")
+    until(lambda: counts(node) == (0, 0, 0, 1))
+    assert "no message ready" in martlet(node, "queue", "get", "jobs").stderr
+    martlet(node, "queue", "delete", "jobs", "-y")
+    assert "queue.jobs" not in martlet(node, "topic", "list").stdout + martlet(node, "group", "list").stdout
+    martlet(node, "queue", "create", "jobs")
+    assert counts(node) == (0, 0, 0, None)
+
+
+def test_what_is_no_queue_is_refused_with_the_reason(node):
+    martlet(node, "topic", "create", "queue.taken")
+    martlet(node, "group", "set", "queue.set", "share.delivery.count.limit=3")
+    martlet(node, "queue", "create", "jobs")
+    for words, reason in [
+        ("queue create taken", "is no queue"), ("queue create set", "has settings already"),
+        ("queue create x --tries 99", "count.limit"),
+        ("topic add-partitions queue.jobs -p 2", "one partition"), ("topic set queue.jobs cleanup.policy=compact -y", "compacted"),
+        ("topic set queue.taken martlet.queue.max.records=5", "martlet.queue.groups"), ("queue get x", "no queue 'x'"),
+    ]:
+        done = martlet(node, *words.split(), check=False)
+        assert done.returncode != 0 and reason in done.stderr, (words, done.stderr)
+
+
+def test_what_expires_is_a_dead_letter_once_though_nobody_works(node):
+    martlet(node, "queue", "create", "jobs", "--dead-letters")
+    kcat(node, "queue.jobs", "short\n", "-H", "martlet-ttl=200", "-z", "zstd")
+    kcat(node, "queue.jobs", "long\n", "-H", "martlet-ttl=2h")
+    until(lambda: letters(node, "dlq.queue.jobs") == [("short", "Record expired.")])
+    node.stop()
+    node.start()
+    consumer = share_consumer(node.address, "queue.jobs", "queue.jobs")
+    assert take(consumer, 1) == ["long"]
+    consumer.close()
+    kcat(node, "queue.jobs", "late\n")
+    martlet(node, "topic", "set", "queue.jobs", "martlet.record.ttl.ms=100")
+    until(lambda: [value for value, _ in letters(node, "dlq.queue.jobs")] == ["short", "late"])
+
+
+def test_any_share_group_passes_over_expired_records_and_consumers_see_them(node):
+    martlet(node, "topic", "create", "prices", "--partitions", "1")
+    martlet(node, "group", "set", "w", "share.auto.offset.reset=earliest")
+    produce(node.address, "prices", 3000, per_batch=100, headers={"martlet-ttl": "5s"}, timestamp=1_700_000_000_000)
+    kcat(node, "prices", "fresh\n")
+    assert martlet(node, "work", "prices", "-g", "w", "-n", "1").stdout == "fresh\n"
+    assert "3000 records were given up by expiry" in martlet(node, "group", "explain", "w").stderr
+    assert len(martlet(node, "consume", "prices", "--offset", "start", "-e").stdout.split()) == 3001
+
+
+@pytest.mark.parametrize("limit", [("--max-records", "10"), ("--max-bytes", "10500")])
+def test_a_full_queue_gives_up_its_oldest(node, limit):
+    martlet(node, "queue", "create", "jobs", "--dead-letters", *limit)
+    kcat(node, "queue.jobs", lines(f"{number:01000}" for number in range(25)))
+    until(lambda: counts(node)[3] >= 15)
+    kept = counts(node)[0]
+    assert kept in (9, 10)
+    assert [int(value) for value in martlet(node, "queue", "get", "jobs", "-n", "99").stdout.split()] == list(range(25 - kept, 25))
+    until(lambda: [int(value) for value, _ in letters(node, "dlq.queue.jobs")] == list(range(25 - kept)))
+
+
+def test_what_transactions_leave_in_the_log_pushes_no_message_out(node):
+    martlet(node, "queue", "create", "jobs", "--max-records", "3")
+    producer = Producer({"bootstrap.servers": node.address, "transactional.id": "t", "log_level": 0})
+    producer.init_transactions(60)
+    for values, is_committed in [("ab", True), ("xxxxxx", False), ("c", True), ("d", True)]:
+        producer.begin_transaction()
+        for value in values:
+            producer.produce("queue.jobs", value)
+        producer.flush(60)
+        (producer.commit_transaction if is_committed else producer.abort_transaction)(60)
+    until(lambda: "since the queue was full" in martlet(node, "queue", "describe", "jobs").stderr)
+    assert martlet(node, "queue", "get", "jobs", "-n", "3").stdout == "b\nc\nd\n"
+
+
+def test_a_full_queue_that_rejects_loses_nothing(node):
+    martlet(node, "queue", "create", "jobs", "--max-records", "20", "--overflow", "reject")
+    done = martlet(node, "queue", "publish", "jobs", "--timeout", "3s", input=lines(range(30)), check=False)
+    assert done.returncode != 0 and "queue is full" in done.stderr and counts(node)[0] == 20
+    producer = Producer({"bootstrap.servers": node.address, "enable.idempotence": True, "batch.num.messages": 10, "log_level": 0,
+                         "retry.backoff.ms": 10, "retry.backoff.max.ms": 20})
+    errors = []
+    for number in range(20, 200):
+        producer.produce("queue.jobs", str(number), on_delivery=lambda error, _: errors.append(error) if error else None)
+    consumer = share_consumer(node.address, "queue.jobs", "queue.jobs")
+    assert take(consumer, 200) == [str(number) for number in range(200)]
+    consumer.close()
+    assert producer.flush(60) == 0 and not errors
+
+
+def test_done_records_go_when_all_groups_have_done_them(node):
+    martlet(node, "queue", "create", "jobs", "--keep", "0", "-c", "martlet.queue.groups=queue.jobs,audit",
+            "-c", "segment.bytes=1MiB")
+    kcat(node, "queue.jobs", lines(f"{number:01000}" for number in range(5000)), "-X", "batch.num.messages=100")
+    martlet(node, "queue", "get", "jobs", "-n", "5000")
+    martlet(node, "work", "queue.jobs", "-g", "audit", "-n", "3000")
+    until(lambda: not (node.folder / "queue.jobs-0" / f"{0:020}.log").exists())
+    until(lambda: len(martlet(node, "consume", "queue.jobs", "--offset", "start", "-e").stdout.split()) == 2000)
+
+
+class Working:
+    """`martlet work` on the queue `jobs`, with the lines that it has printed."""
+
+    def __init__(self, address, *words):
+        self.process = subprocess.Popen([BINARY, "work", "queue.jobs", "-b", address, *words], stdout=subprocess.PIPE, text=True)
+        self.lines = []
+        threading.Thread(target=lambda: self.lines.extend(line.strip() for line in self.process.stdout), daemon=True).start()
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.process.kill()
+        self.process.wait()
+
+
+def wait_for_sessions(node, count):
+    until(lambda: ["martlet_share_sessions", str(count)] in (
+        line.split()[-2:] for line in martlet(node, "cluster", "metrics").stdout.splitlines()))
+
+
+def test_one_works_and_the_next_takes_over(node):
+    martlet(node, "queue", "create", "jobs", "--single-active")
+    with Working(node.address) as first:
+        kcat(node, "queue.jobs", "0\n")
+        until(lambda: first.lines)
+        with Working(node.address) as second:
+            wait_for_sessions(node, 2)
+            produce(node.address, "queue.jobs", 200, per_batch=1)
+            until(lambda: counts(node)[:2] == (0, 0) and len(first.lines) == 201)
+            first.process.kill()
+            kcat(node, "queue.jobs", "next\n")
+            until(lambda: second.lines)
+            assert second.lines == ["next"]
+
+
+def test_a_broken_worker_does_not_eat_the_queue(node):
+    martlet(node, "queue", "create", "jobs", "--tries", "2", "--dead-letters")
+    with Working(node.address, "--exec", "exit 1"), Working(node.address, "--exec", "cat; echo; sleep 0.02") as good:
+        wait_for_sessions(node, 2)
+        kcat(node, "queue.jobs", lines(range(40)))
+        until(lambda: counts(node)[:2] == (0, 0) and len(good.lines) + counts(node)[3] == 40)
+        assert sorted(map(int, good.lines)) == list(range(40))
+
+
+def test_records_that_are_passed_over_or_given_up_are_named(node):
+    martlet(node, "topic", "create", "tele", "--partitions", "1")
+    kcat(node, "tele", lines(range(3)))
+    assert "3 records were in tele before this group" in martlet(node, "work", "tele", "-g", "late", "--idle", "1s").stderr
+    done = martlet(node, "work", "tele", "-g", "w", "--from-beginning", "-n", "7", "--exec", "test $(cat) != 1")
+    assert "offset 1: given up after 5 deliveries" in done.stderr
+    assert "given up after 5 deliveries without a dead letter (offset 1)" in martlet(node, "group", "explain", "w").stderr
+    assert "no topic for dead letters" in martlet(node, "doctor", check=False).stdout
+
+
+def test_the_python_of_the_manual_works_on_a_queue(node):
+    program = (ROOT / "Docs/queues.md").read_text().split("```python\n")[1].split("```")[0].replace("localhost:9092", node.address)
+    martlet(node, "queue", "create", "jobs")
+    martlet(node, "queue", "publish", "jobs", input="first\n")
+    with subprocess.Popen([sys.executable, "-u", "-c", program], stdout=subprocess.PIPE, text=True) as worker:
+        try:
+            assert "first" in worker.stdout.readline()
+            until(lambda: counts(node)[:2] == (0, 0))
+        finally:
+            worker.kill()

@@ -1,0 +1,70 @@
+"""What an acknowledgement costs the broker, counted as in test_cost.py: the same in a window of ten runs and in one of 10,000."""
+import itertools
+import struct
+
+from conftest import until
+from counted_broker import CountedBroker
+from share_groups import martlet
+from test_cost import Peer
+from wide_requests import variable
+
+ROUNDS = 50
+
+
+def text(value):
+    return variable(len(value) + 1) + value.encode()
+
+
+class Member(Peer):
+    """Has all `count` records of a queue of its own."""
+
+    def __init__(self, broker, name, count):
+        super().__init__(broker.port)
+        martlet(broker, "queue", "create", name, "-c", "share.partition.max.record.locks=10000", "-c", "durability=page-cache",
+                "-c", "share.record.lock.duration.ms=3600000", "--keep", "1h", "--timeout", "60s")
+        martlet(broker, "queue", "publish", name, input="x\n" * count)
+        self.epochs = itertools.count()
+        self.who = text(f"queue.{name}") + text("m")
+        self.send_flexible(3, 12, b"\2" + bytes(16) + text(f"queue.{name}") + b"\0\0\0\0")
+        self.topic = self.answer().split(f"queue.{name}".encode())[1][:16]
+        last = struct.pack(">qh", count - 1, 1)
+        until(lambda: last in self.fetch(count))
+
+    def partition(self, offsets):
+        accepted = b"".join(struct.pack(">qq", offset, offset) + b"\2\1\0" for offset in offsets)
+        return b"\2" + self.topic + b"\2" + bytes(4) + variable(len(offsets) + 1) + accepted + b"\0\0"
+
+    def fetch(self, count):
+        limits = struct.pack(">iiiiii", next(self.epochs), 1000, 1, 1 << 24, count, count)
+        self.send_flexible(78, 1, self.who + limits + self.partition([]) + b"\1\0")
+        return self.answer()
+
+    def accept(self, *offsets):
+        self.send_flexible(79, 1, self.who + struct.pack(">i", next(self.epochs)) + self.partition(offsets) + b"\0")
+        answer = self.answer()
+        assert answer[5:7] == bytes(2) and answer.split(self.topic)[1][5:7] == bytes(2), answer
+
+
+def test_an_acknowledgement_costs_the_same_in_a_window_of_10000_runs(tmp_path):
+    broker = CountedBroker(tmp_path / "data", "share.coordinator.state.topic.num.partitions=1", "offsets.topic.num.partitions=1",
+                           "group.share.max.partition.max.record.locks=10000", "group.share.max.record.lock.duration.ms=3600000")
+    broker.launch()
+    found = {}
+    try:
+        for runs in (10, 10_000):
+            # Every other record is done, but for a stretch in the middle, which the counted acknowledgements finish one by one.
+            middle, count = runs // 4 * 2, runs + 8 * ROUNDS
+            member = Member(broker, f"runs{runs}", count)
+            member.accept(*range(1, middle, 2), *range(middle + 8 * ROUNDS + 1, count, 2))
+            offsets, parts = itertools.count(middle), []
+            for _ in range(8):
+                before = broker.counts()
+                for _ in range(ROUNDS):
+                    member.accept(next(offsets))
+                after = broker.counts()
+                parts.append((after[0], after[1] - before[1], after[2] - before[2]))
+            found[runs] = tuple(round(min(counts) / ROUNDS, 1) for counts in zip(*parts))
+    finally:
+        broker.kill()
+    print(found)
+    assert all(large <= small * 1.1 for small, large in zip(found[10], found[10_000])), found
