@@ -269,10 +269,11 @@ final class WorkJob {
             }
         }
         try printer.output.flush()
-        for offsets in printed { acknowledge(records, offsets, .accept) }
         endAtCount()
+        for offsets in printed { acknowledge(records, offsets, .accept) }
     }
 
+    /// Comes before the acknowledgements: they make room, and a record that is fetched beyond the count would lose a try.
     private func endAtCount() {
         guard let count else { return }
         if tally.done >= count { stop() } else { setLimit(min(settings.recordsMax, count - tally.done)) }
@@ -319,8 +320,9 @@ final class WorkJob {
         case .exited(WorkCommand.rejection): type = .reject
         default: type = .release
         }
-        acknowledge(job.source, offset, type)
         tally.count(type)
+        if !isStopping { endAtCount() }
+        acknowledge(job.source, offset, type)
         if type != .accept {
             let tries = "delivery \(job.item.deliveryCount)"
             let reason = job.isOverdue ? "ended after the time limit" : ending.text
@@ -331,7 +333,6 @@ final class WorkJob {
         if case .exited(let code) = ending, code == 126 || code == 127 {
             stop(Failure("the command cannot be run (exit code \(code)); its record was released"))
         }
-        if !isStopping { endAtCount() }
     }
 
     /// Without a topic for dead letters, nobody sees a rejected record again.
