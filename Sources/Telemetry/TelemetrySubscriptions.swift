@@ -19,11 +19,17 @@ package struct TelemetrySubscriptions: Sendable {
     private var subscriptions: [Subscription] = []
     /// The expressions of all subscriptions that can be read, by their texts.
     private var patterns: [String: NamePattern] = [:]
+    /// Those of the last image, which shares their memory.
+    private var configurations = SharedDictionary<ConfigurationResource, [String: String]>()
 
     package init() {}
 
     /// Takes the subscriptions of `image`, and returns whether they are others than before.
     mutating func update(_ image: ClusterImage) -> Bool {
+        defer { configurations = image.configurations }
+        guard image.configurations.changedKeys(since: configurations).contains(where: { $0.kind == .clientMetrics }) else {
+            return false
+        }
         let own = image.configurations.filter { $0.key.kind == .clientMetrics }.sorted { $0.key < $1.key }
         let newest = own.map { _, settings in
             Subscription(

@@ -82,10 +82,12 @@ struct QueueCreation {
     }
 
     private func run() throws -> Int32 {
+        let listed: [ListedGroup]? = try? session.admin { $0.listGroups(completion: $1) }
+        let groups = Set((listed ?? []).map(\.id))
         for name in arguments.positional {
             let topic = name.hasPrefix(QueueReport.prefix) ? name : QueueReport.prefix + name
             if try QueueReport.queues(among: [topic], session).isEmpty {
-                try create(topic)
+                try create(topic, hasGroup: groups.contains(topic))
                 session.printDiagnostic(
                     "created queue \(QueueReport.name(ofTopic: topic)); its topic and its share group are \(topic)")
             } else if arguments.has("--if-not-exists") {
@@ -98,7 +100,7 @@ struct QueueCreation {
     }
 
     /// Whatever can be refused is checked before anything is made.
-    private func create(_ topic: String) throws {
+    private func create(_ topic: String, hasGroup: Bool) throws {
         var settings = groupSettings
         let letters = QueueCreation.letterTopic(of: topic)
         if arguments.has("--dead-letters") {
@@ -108,7 +110,7 @@ struct QueueCreation {
         let changes = settings.sorted { $0.key < $1.key }.map { ConfigChange($0.key, .set, $0.value) }
         let link = session.link(to: topic)
         defer { link.confinement.post { link.value.close() } }
-        try checkIsFree(topic, link)
+        if hasGroup { try checkIsFree(topic, link) }
         if !changes.isEmpty {
             try session.admin { $0.alterConfigs(.group(topic), changes, validateOnly: true, completion: $1) }
         }
