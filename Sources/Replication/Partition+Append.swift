@@ -116,17 +116,16 @@ extension Partition {
         switch next {
         case .none: break
         case .other(let body): body()
-        case .append(let requests, let epoch, let isLimited): append(requests, epoch, isLimited: isLimited, on: loop)
+        case .append(let requests, let epoch, let isLimited):
+            append(requests, epoch, hasRoom: isLimited ? BacklogGate(self, epoch, at: loop.now).hasRoom : nil, on: loop)
         }
     }
 
-    private func append(_ requests: [AppendRequest], _ epoch: LeaderEpoch, isLimited: Bool, on loop: any EventLoop) {
-        var plan =
-            isLimited
-            ? planWithinLimits(requests, epoch, at: loop.now)
-            : log.plan(requests.count, epoch: epoch, at: loop.now) { (requests[$0].batch, requests[$0].origin) }
-        for index in 0..<requests.count where requests[index].batch.hasTtl {
-            ttlEnd.store(plan.endOffset.rawValue, ordering: .releasing)
+    private func append(
+        _ requests: [AppendRequest], _ epoch: LeaderEpoch, hasRoom: ((BatchHeader) -> Bool)?, on loop: any EventLoop
+    ) {
+        var plan = log.plan(requests.count, epoch: epoch, at: loop.now, hasRoom: hasRoom) {
+            (requests[$0].batch, requests[$0].origin)
         }
         guard loop.interleavesSteps else {
             if write(&plan, for: requests, on: loop) { publish(plan, for: requests, on: loop) }
@@ -157,7 +156,11 @@ extension Partition {
         }
     }
 
+    @inline(never)
+    private func noteTtlHeader(in plan: PartitionLog.AppendPlan) { ttlEnd.store(plan.endOffset.rawValue, ordering: .releasing) }
+
     private func publish(_ plan: PartitionLog.AppendPlan, for requests: [AppendRequest], on loop: any EventLoop) {
+        for index in 0..<requests.count where requests[index].batch.hasTtl { noteTtlHeader(in: plan) }
         log.publish(plan)
         if plan.leavesOut { folder.returnSpace(requests.byteCount - plan.byteCount) }
         traffic.received(plan.byteCount, records: Int(plan.endOffset - plan.firstOffset), appends: requests.count)

@@ -36,8 +36,7 @@ struct Backlog: Sendable {
     /// What the groups have reported to the leader of `epoch`.
     fileprivate var progress: [String: GroupProgress] = [:]
     fileprivate var epoch = LeaderEpoch.none
-    /// Only the thread that has the append lane changes it.
-    fileprivate var refused = RefusedBatches()
+    fileprivate let refused = RefusedBatches()
 
     fileprivate func progress(in epoch: LeaderEpoch) -> [GroupProgress] {
         rules.groups.map { epoch == self.epoch ? progress[$0] ?? GroupProgress() : GroupProgress() }
@@ -46,23 +45,26 @@ struct Backlog: Sendable {
 
 /// The first refused batch of each idempotent producer. The log takes any sequence number from a producer that it does not know: a later
 /// batch that finds room would overtake the refused one, which could never be stored then.
-private struct RefusedBatches: Sendable {
+private final class RefusedBatches: Sendable {
     private static let countMax = 10_000
     /// A producer that does not repeat its batch for so long has given it up.
     private static let lifetime = Duration.seconds(60)
 
-    private var first: [Int64: (epoch: Int16, sequence: Int32, until: Instant)] = [:]
+    /// No other lock is taken inside this one.
+    private let first = Mutex<[Int64: (epoch: Int16, sequence: Int32, until: Instant)]>([:])
 
     func isOvertaken(by header: BatchHeader, at now: Instant) -> Bool {
-        guard let known = first[header.producerId] else { return false }
+        guard let known = first.withLock({ $0[header.producerId] }) else { return false }
         return known.epoch == header.producerEpoch && known.sequence < header.baseSequence && now < known.until
     }
 
-    mutating func record(_ header: BatchHeader, isRefused: Bool, at now: Instant) {
+    func record(_ header: BatchHeader, isRefused: Bool, at now: Instant) {
         guard header.hasProducerId else { return }
-        if first.count >= RefusedBatches.countMax { first = first.filter { now < $0.value.until } }
-        guard first.count < RefusedBatches.countMax || first[header.producerId] != nil else { return }
-        first[header.producerId] = isRefused ? (header.producerEpoch, header.baseSequence, now + RefusedBatches.lifetime) : nil
+        first.withLock { first in
+            if first.count >= RefusedBatches.countMax { first = first.filter { now < $0.value.until } }
+            guard first.count < RefusedBatches.countMax || first[header.producerId] != nil else { return }
+            first[header.producerId] = isRefused ? (header.producerEpoch, header.baseSequence, now + RefusedBatches.lifetime) : nil
+        }
     }
 }
 
@@ -96,26 +98,33 @@ extension Partition {
 
     /// No record at or above this offset has the header `martlet-ttl`. A leader knows that of what it has appended itself.
     package var ttlHeadersEnd: Offset { Offset(ttlEnd.load(ordering: .acquiring)) }
+}
 
-    /// Plans the appends that the limits have room for. An empty queue takes any batch: else one that exceeds a limit by itself could never
-    /// be stored.
-    func planWithinLimits(_ requests: [AppendRequest], _ epoch: LeaderEpoch, at now: Instant) -> PartitionLog.AppendPlan {
-        let backlog = state.withLock { $0.backlog }
-        let (rules, progress) = (backlog?.rules, backlog?.progress(in: epoch) ?? [])
-        var refused = backlog?.refused ?? RefusedBatches()
-        var records = Int(log.endOffset - max(log.startOffset, progress.map(\.passed).min() ?? .zero))
-        var bytes = rules?.bytesMax == nil || records <= 0 ? 0 : progress.map { log.byteCount(from: $0.place) }.max() ?? 0
-        func hasRoom(_ header: BatchHeader) -> Bool {
-            guard !refused.isOvertaken(by: header, at: now) else { return false }
-            let (count, size) = (records + Int(header.recordCount), bytes + header.byteCount)
-            let fits = count <= rules?.recordsMax ?? .max && size <= rules?.bytesMax ?? .max
-            let isAdmitted = fits || (records <= 0 && rules?.recordsMax != 0 && rules?.bytesMax != 0)
-            refused.record(header, isRefused: !isAdmitted, at: now)
-            if isAdmitted { (records, bytes) = (count, size) }
-            return isAdmitted
-        }
-        let plan = log.plan(requests.count, epoch: epoch, at: now, hasRoom: hasRoom) { (requests[$0].batch, requests[$0].origin) }
-        state.withLock { [refused] in $0.backlog?.refused = refused }
-        return plan
+/// Decides which batches of one plan the limits have room for. An empty queue takes any batch: else one that exceeds a limit by itself could
+/// never be stored. Owner: the thread that has the append lane.
+final class BacklogGate {
+    private let rules: BacklogRules?
+    private let now: Instant
+    private let refused: RefusedBatches
+    /// What waits for the slowest group, with the batches that were admitted.
+    private var records: Int
+    private var bytes: Int
+
+    init(_ partition: Partition, _ epoch: LeaderEpoch, at now: Instant) {
+        let (backlog, log) = (partition.state.withLock { $0.backlog }, partition.log)
+        let progress = backlog?.progress(in: epoch) ?? []
+        (self.now, rules, refused) = (now, backlog?.rules, backlog?.refused ?? RefusedBatches())
+        records = Int(log.endOffset - max(log.startOffset, progress.map(\.passed).min() ?? .zero))
+        bytes = rules?.bytesMax == nil || records <= 0 ? 0 : progress.map { log.byteCount(from: $0.place) }.max() ?? 0
+    }
+
+    func hasRoom(for header: BatchHeader) -> Bool {
+        guard !refused.isOvertaken(by: header, at: now) else { return false }
+        let (count, size) = (records + Int(header.recordCount), bytes + header.byteCount)
+        let fits = count <= rules?.recordsMax ?? .max && size <= rules?.bytesMax ?? .max
+        let isAdmitted = fits || (records <= 0 && rules?.recordsMax != 0 && rules?.bytesMax != 0)
+        refused.record(header, isRefused: !isAdmitted, at: now)
+        if isAdmitted { (records, bytes) = (count, size) }
+        return isAdmitted
     }
 }

@@ -47,6 +47,7 @@ class Member(Peer):
 
 def test_an_acknowledgement_costs_the_same_in_a_window_of_10000_runs(tmp_path):
     broker = CountedBroker(tmp_path / "data", "share.coordinator.state.topic.num.partitions=1", "offsets.topic.num.partitions=1",
+                           "martlet.threads=1",
                            "group.share.max.partition.max.record.locks=10000", "group.share.max.record.lock.duration.ms=3600000")
     broker.launch()
     found = {}
@@ -67,4 +68,5 @@ def test_an_acknowledgement_costs_the_same_in_a_window_of_10000_runs(tmp_path):
     finally:
         broker.kill()
     print(found)
-    assert all(large <= small * 1.1 for small, large in zip(found[10], found[10_000])), found
+    (instructions, calls, copied), large = found[10], found[10_000]
+    assert large[0] <= instructions * 1.1 and large[1] <= calls + 1 and large[2] <= copied * 1.1, found
