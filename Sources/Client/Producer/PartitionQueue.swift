@@ -84,6 +84,8 @@ final class PartitionQueue {
     /// Sorted by `number`.
     private(set) var closed: [ClosedBatch] = []
     var inFlight = 0
+    /// Whether `Producer.active` has the queue. It has it once: a request with a partition twice gets one result for both batches.
+    var isListed = false
     var retryAt = Instant(nanoseconds: .min)
     var backoffFailures = 0
     /// The reason why the last batch was not stored.

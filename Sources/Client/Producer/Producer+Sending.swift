@@ -27,7 +27,8 @@ extension Producer {
         var wakeAt = Instant.distantFuture
         expire(at: now)
         if transaction?.dropsRecords ?? false { discardWaiting() }
-        active.removeAll { $0.isIdle }
+        for queue in active where queue.isIdle { queue.isListed = false }
+        active.removeAll { !$0.isListed }
         guard hasProducerId() else { return active.isEmpty ? () : timer.set(now + .milliseconds(500)) }
         var requests: [(node: NodeId, batches: [(PartitionQueue, ClosedBatch)], bytes: Int)] = []
         for queue in active {

@@ -166,7 +166,10 @@ package final class Producer {
         {
             close(queue)
         }
-        if queue.isIdle { active.append(queue) }
+        if !queue.isListed {
+            queue.isListed = true
+            active.append(queue)
+        }
         let open: OpenBatch
         if let present = queue.open {
             open = present
