@@ -76,7 +76,7 @@ extension LocalReplicas {
             [("partition", "\(id)"), ("offsets", "\(missing)"), ("folder", directory)], isEvery: true)
     }
 
-    /// Finds partitions whose directory has disappeared since the last stop.
+    /// Finds partitions whose directory has disappeared since the last stop, or has the log of a deleted topic of the same name now.
     func findMissingFolders(_ recorded: [(folder: LogFolder, checkpoints: LogFolder.Checkpoints)], _ image: ClusterImage) {
         for (folder, checkpoints) in recorded where !folder.health.isOffline {
             let ends = checkpoints.shapes?.mapValues(\.end) ?? checkpoints.formerEnds
@@ -84,7 +84,8 @@ extension LocalReplicas {
                 let isKnown = state.withLock { $0.replicas[id] != nil || $0.failed[id] != nil }
                 guard !isKnown, let topic = image.topic(named: id.topic),
                     topic.partitions[id.partition]?.replicas.contains(localId) == true,
-                    folder.fileSystem.isMissing(folder.directory(of: id)),
+                    folder.fileSystem.isMissing(folder.directory(of: id))
+                        || ((try? folder.topicId(of: id)) ?? topic.id) != topic.id,
                     let missing = MissingRecords([.zero..<end])
                 else { continue }
                 recordMissing(id, topic.id, missing, in: folder.directory(of: id))
