@@ -29,7 +29,7 @@ let rooms: [String: [String]] = [
     "Controller": ["ClusterImage"],
     "Replication": ["Log"],
     "Coordination": ["Records"],
-    "Patterns": ["CRe2"],
+    "Patterns": ["CRe2", "CPcre2"],
     "Groups": ["Coordination", "ClusterImage", "Patterns", "CXxHash"],
     "Transactions": ["Coordination", "WireProtocol"],
     "Web": ["Bytes", "CCurl"],
@@ -49,9 +49,9 @@ let rooms: [String: [String]] = [
     "Shares": ["Coordinators", "Monitoring"],
     "Listeners": ["Monitoring"],
     "Serving": ["Listeners", "Shares", "Telemetry"],
-    "Administration": ["Serving"],
-    "Amqp": ["Listeners"],
-    "Broker": ["Administration", "Amqp", "CPcre2"],
+    "Amqp": ["Listeners", "Shares"],
+    "Administration": ["Serving", "Amqp"],
+    "Broker": ["Administration"],
     "Console": ["Client", "Http", "Security", "Configuration"],
     "Admin": ["Broker", "Console"],
     "Commands": ["Client", "Log", "Http", "Security", "Configuration"],
@@ -118,7 +118,7 @@ func room(_ name: String) -> Target {
         target.linkerSettings = debianLibraries(["z", "lz4", "zstd", "snappy"]) + [LinkerSetting.linkedLibrary("stdc++")]
     case "Groups": target.linkerSettings = debianLibraries(["xxhash"])
     case "Http": target.linkerSettings = debianLibraries(["event_extra", "event_core"])
-    case "Broker": target.linkerSettings = debianLibraries(["pcre2-8"])
+    case "Patterns": target.linkerSettings = debianLibraries(["pcre2-8"])
     case "Console": target.resources = ["console.css", "console.js", "icon.svg"].map { Resource.embedInCode("Assets/\($0)") }
     default: break
     }

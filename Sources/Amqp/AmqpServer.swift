@@ -1,47 +1,82 @@
-// What a node has for AMQP 0-9-1: its listeners, and the virtual host that all their connections share.
+// What a broker has for AMQP 0-9-1: its listeners, and the way to its `AmqpHost`. The host is made when it is first needed: by a client, by mail
+// of another broker, or by definitions in the metadata. So a broker whose users know nothing of AMQP pays for a socket.
 
-import Basics
+package import Basics
+import Bytes
+import ClusterImage
 import Configuration
 import Environment
 package import Listeners
 package import Metadata
-import Synchronization
+import Operations
+package import Replicas
+package import Shares
 
 /// Any thread may call.
 package final class AmqpServer: Sendable {
-    let node: NodeContext
-    /// The loop of the virtual host: the last one, since the first has the controller.
-    private let home: any EventLoop
-    /// Nil until the first client is there.
-    private let host = Mutex<Confined<VirtualHost>?>(nil)
+    let replicas: ReplicaService
+    private let queues: Confined<LocalShareGroups>
 
-    private init(_ node: NodeContext) { (self.node, home) = (node, node.environment.loops[node.environment.loops.count - 1]) }
+    private init(_ replicas: ReplicaService, _ queues: Confined<LocalShareGroups>) { (self.replicas, self.queues) = (replicas, queues) }
 
-    /// Opens the listeners of `martlet.amqp.listeners`, if the node is a broker and has any.
-    package static func listen(_ node: NodeContext, _ listeners: Listeners) throws(StartFailure) {
-        let configured = node.configuration.amqpListeners
-        guard !configured.isEmpty else { return }
-        let server = AmqpServer(node)
-        for listener in configured {
+    var node: NodeContext { replicas.node }
+
+    /// Opens the listeners of `martlet.amqp.listeners`. A broker without them still serves the queues that it leads.
+    package static func start(_ replicas: ReplicaService, _ listeners: Listeners, queues: Confined<LocalShareGroups>) throws(StartFailure) {
+        let (server, node) = (AmqpServer(replicas, queues), replicas.node)
+        guard node.configuration.isBroker else { return }
+        queues.confinement.post { queues.value.otherProtocol = HostOnDemand(queues.value) }
+        for listener in node.configuration.amqpListeners {
             let entrance = Entrance(listener.name, for: .clients, closesIdleConnections: false) { AmqpSession($0, server) }
-            let address = try listeners.open(
-                entrance, at: SocketAddress(host: listener.host, port: listener.port), on: node.environment.network)
-            node.logger.warning(
-                "broker", "AMQP queues are in the memory of this node, durable ones too: their messages end with it",
-                [("listener", "amqp://\(address)")], isEvery: true)
+            do throws(StartFailure) {
+                let address = try listeners.open(
+                    entrance, at: SocketAddress(host: listener.host, port: listener.port), on: node.network(of: listener.name))
+                node.logger.info("broker", "serving AMQP 0-9-1", [("listener", "\(listener.name.lowercased())://\(address)")])
+            } catch {
+                guard !node.configuration.needsAmqpListeners else { throw error }
+                node.logger.info(
+                    "broker", "serving no AMQP: its usual port is taken. Set martlet.amqp.listeners for another",
+                    [("address", "\(listener.host):\(listener.port)")])
+            }
         }
     }
 
-    /// Runs `step` in the loop of the virtual host. The steps of one thread keep their order.
-    func post(_ step: @escaping @Sendable (VirtualHost) -> Void) {
-        home.post { [self] in
-            if let known = host.withLock({ $0 }) { return step(known.value) }
-            let given = node.configuration.int(NodeConfiguration.amqpQueueBytesKey)
-            let made = VirtualHost(
-                home, node.environment, node.logger, messageBytesMax: given > 0 ? given : node.environment.memoryBytes / 8)
-            let confined = Confined(made, to: home)
-            host.withLock { $0 = confined }
-            step(made)
-        }
+    /// Runs `step` in the loop of the queues. The steps of one thread keep their order.
+    func post(_ step: @escaping @Sendable (AmqpHost) -> Void) {
+        queues.confinement.post { [queues] in (queues.value.otherProtocol as? HostOnDemand).map { step($0.host) } }
     }
+}
+
+/// Owner: the loop of the queues.
+private final class HostOnDemand: QueueProtocol {
+    private unowned let groups: LocalShareGroups
+    private var made: AmqpHost?
+
+    init(_ groups: LocalShareGroups) {
+        self.groups = groups
+        let image = groups.context.view.image
+        if image.configurations.contains(where: { DefinitionShard.isOne($0.key.name) || HostOnDemand.isDeclared($0.value) }) { _ = host }
+    }
+
+    private static func isDeclared(_ settings: [String: String]) -> Bool { settings[QueueConfiguration.declarationKey] != nil }
+
+    var host: AmqpHost {
+        let host = made ?? AmqpHost(groups)
+        made = host
+        return host
+    }
+
+    func updateView() {
+        if let made { return made.updateView() }
+        let view = groups.context.view
+        let hasQueues = view.changed.contains { view.topic($0)?.configuration.queue.isDeclared ?? false }
+        if hasQueues || view.changes.groups.contains(where: DefinitionShard.isOne) { _ = host }
+    }
+
+    func receive(mail: ByteSlice) -> ByteSlice {
+        // Its generations begin with the epoch of the broker.
+        groups.context.node.brokerEpoch < 0 ? .empty : host.mailroom.receive(mail)
+    }
+
+    func close() { made?.close() }
 }

@@ -1,4 +1,4 @@
-// AMQP 0-9-1 on a connection: frames, the handshake and heartbeats. Whole commands go to the virtual host, which says what to send.
+// AMQP 0-9-1 on a connection: frames, the handshake and heartbeats. Whole commands go to `AmqpHost`, which says what to send.
 //
 // The connection reads nothing while 1 MiB of its commands is not handled, or while the host has no memory for its messages.
 //
@@ -6,6 +6,7 @@
 
 import Basics
 import Bytes
+import Configuration
 import Environment
 import Listeners
 import Log
@@ -52,9 +53,7 @@ final class AmqpSession: Session {
 
     init(_ connection: Connection, _ server: AmqpServer) {
         (self.connection, self.server, transport) = (connection, server, connection.transport)
-        let isLocal = HostAddress(transport.remoteAddress.host)?.isLoopback ?? false
-        let rejection = server.node.access != nil ? "guest cannot log in at a node with an authorizer" : nil
-        handshake = Handshake(guestRejection: rejection ?? (isLocal ? nil : "guest logs in only from the machine of the node"))
+        handshake = Handshake(Accounts(server.replicas))
         setTimer(AmqpSession.handshakeTimeout) { $0.connection.close("its AMQP handshake took too long") }
     }
 
@@ -108,7 +107,7 @@ final class AmqpSession: Session {
             return closeAfterSending()
         }
         state = .handshake
-        send([.bytes(Handshake.start(cluster: server.node.identity.clusterId))])
+        send([.bytes(Handshake.start(cluster: server.node.identity.clusterId, hasCertificate: transport.principal != .anonymous))])
     }
 
     /// Returns a command for the host.
@@ -124,10 +123,43 @@ final class AmqpSession: Session {
         }
         guard let command = try assembler.add(frame) else { return nil }
         guard case .handshake = state else { return command }
-        if let response = try handshake.handle(command) { send([.bytes(response)]) }
+        switch try handshake.handle(command) {
+        case .send(let response): send([.bytes(response)])
+        case .check(let claim): check(claim)
+        case .nothing: break
+        }
         frames.frameMax = handshake.terms.frameMax
         if handshake.isComplete, case .handshake = state { open() }
         return nil
+    }
+
+    private func check(_ claim: Accounts.Claim?) {
+        guard let claim else { return refuse("expected the mechanism PLAIN, AMQPLAIN or EXTERNAL, with a response of its form") }
+        let isLocal = HostAddress(transport.remoteAddress.host)?.isLoopback ?? false
+        switch Accounts(server.replicas).check(claim, principal: transport.principal, isLocal: isLocal) {
+        case .accepted(let user): send([.bytes(handshake.logIn(user))])
+        case .refused(let reason): refuse(reason)
+        case .slow(let user, let isRight):
+            let session = Confined(self, to: loop)
+            server.node.environment.pool.run {
+                let isAccepted = isRight()
+                session.confinement.post {
+                    guard case .handshake = session.value.state else { return }
+                    guard isAccepted else { return session.value.refuse(Accounts.wrongPassword) }
+                    session.value.send([.bytes(session.value.handshake.logIn(user))])
+                }
+            }
+        }
+    }
+
+    /// The delay slows down who guesses passwords.
+    private func refuse(_ reason: String) {
+        let (error, delay) = (handshake.refuse(reason), server.node.configuration.int("connection.failed.authentication.delay.ms"))
+        state = .over
+        setTimer(.milliseconds(delay)) { session in
+            session.state = .handshake
+            session.fail(error)
+        }
     }
 
     private func open() {
@@ -141,7 +173,7 @@ final class AmqpSession: Session {
 
     private func tellHost(_ step: @escaping @Sendable (AmqpClient) -> Void) {
         let id = connection.number
-        server.post { $0.handle(for: id, step) }
+        server.post { $0.client(id).map(step) }
     }
 
     /// Gives the host the commands that have arrived, and tells the connection of those that have begun to.

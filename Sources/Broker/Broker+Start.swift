@@ -81,7 +81,7 @@ extension Broker {
         let endpoints: [RegisterBrokerRecord.BrokerEndpoint]
         do {
             endpoints = try server.listen()
-            try AmqpServer.listen(node, listeners)
+            try AmqpServer.start(replicas, listeners, queues: server.queueGroups)
         } catch {
             return completion(error)
         }

@@ -10,7 +10,7 @@ import Serving
 extension OpenedFolders {
     /// Throws if another process uses a port of the node, or if the machine does not have one of its addresses.
     static func requireListeners(_ environment: Environment, _ node: NodeConfiguration) throws(StartFailure) {
-        for listener in node.listeners + node.amqpListeners where listener.port != 0 {
+        for listener in node.listeners + (node.needsAmqpListeners ? node.amqpListeners : []) where listener.port != 0 {
             do throws(NetworkError) {
                 try environment.network.requireFree(node.address(of: listener))
             } catch {

@@ -85,8 +85,13 @@ let tuningKeys = """
     martlet.pool.threads | int | 4 | 1..64 | r | works | Threads for blocking work.
     martlet.oauthbearer.accept.unsigned | bool | false | | r | works | For tests alone: also accepts tokens without a signature, which anybody can write.
     martlet.admin.listener | string | http://127.0.0.1:9644 | | r | works | The address for metrics and health by HTTP, http://HOST:PORT; without a value there is none.
-    martlet.amqp.listeners | list | "" | | r | works | The addresses for clients of AMQP 0-9-1, AMQP://HOST:PORT; their queues are in memory.
-    martlet.amqp.queues.max.bytes | long | 0 | 0.. | r | works | The memory for messages in AMQP queues, at which publishers wait; 0 is an eighth of what the node may use.
+    martlet.amqp.listeners | list | AMQP://127.0.0.1:5672 | | r | works | The addresses for clients of AMQP 0-9-1, AMQP://HOST:PORT or with TLS AMQPS://HOST:PORT; without a value there is none.
+    martlet.amqp.default.user | string | guest | | r | works | The user of AMQP that needs no account, and has all rights at a node without an authorizer; without a value there is none.
+    martlet.amqp.default.password | password | guest | | r | works | The password of martlet.amqp.default.user.
+    martlet.amqp.default.vhost | string | / | | r | works | A virtual host of AMQP that exists beside /, though nobody has added it.
+    martlet.amqp.guest.remote | bool | false | | r | works | Whether the user guest of AMQP may log in from other machines.
+    martlet.amqp.consumer.timeout.ms | long | 1800000 | 0.. | r | works | For how long a channel of AMQP may hold a message before it is closed; 0 is for ever.
+    martlet.amqp.queues.max.bytes | long | 0 | 0.. | r | works | The memory for messages in temporary AMQP queues and open transactions, at which publishers wait; 0 is an eighth of what the node may use.
     martlet.console | string | local | local,all,off | r | works | Where people get the console: local for an admin listener on this machine's own address alone, all for any address, off for nowhere.
     martlet.console.listener | ~string | | | r | works | The listener at which the console connects and its users log in; by default one with passwords.
     martlet.audit.log | string | "" | | r | works | The file for what clients were allowed and refused, or stderr; without a value refusals go to stderr.

@@ -50,6 +50,12 @@ private let variablesOfScripts: Set<String> = [
     "KAFKA_JMX_PORT", "KAFKA_HOME", "KAFKA_BROKERS", "MARTLET_BROKERS",
 ]
 
+/// The keys for the variables of RabbitMQ's image.
+private let variablesOfRabbitMq = [
+    "RABBITMQ_DEFAULT_USER": "martlet.amqp.default.user", "RABBITMQ_DEFAULT_PASS": "martlet.amqp.default.password",
+    "RABBITMQ_DEFAULT_VHOST": "martlet.amqp.default.vhost",
+]
+
 /// Whether Kubernetes or a container link has made the variable for a service: `KAFKA_PORT=tcp://10.0.0.1:9092`,
 /// `KAFKA_SERVICE_HOST`.
 private func isOfKubernetes(_ name: String, _ value: String) -> Bool {
@@ -73,6 +79,7 @@ private func variable(ofKey key: String) -> String {
 
 /// Returns the possible keys of a variable: by the rule of Kafka's images, and with dashes and underscores exchanged.
 private func keys(ofVariable name: String) -> [String] {
+    if let key = variablesOfRabbitMq[name] { return [key] }
     guard name.hasPrefix("KAFKA_") || name.hasPrefix("MARTLET_") else { return [] }
     let stem = (name.hasPrefix("KAFKA_") ? name.dropFirst(6) : name[...]).lowercased()
     func key(two: String, three: String) -> String {

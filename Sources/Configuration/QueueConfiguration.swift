@@ -8,6 +8,7 @@ package struct QueueConfiguration: Hashable, Sendable {
     package static let bytesKey = "martlet.queue.max.bytes"
     package static let overflowKey = "martlet.queue.overflow"
     package static let ttlKey = "martlet.record.ttl.ms"
+    package static let declarationKey = "martlet.amqp.declaration"
     /// The key of a group.
     package static let singleActiveKey = "martlet.share.single.active"
 
@@ -22,6 +23,8 @@ package struct QueueConfiguration: Hashable, Sendable {
 
     /// Records that all groups have done are deleted.
     package let isQueue: Bool
+    /// A client of AMQP has declared the topic, as a queue or as a stream.
+    package let isDeclared: Bool
     private let namedGroups: [String]
     package let keepTime: Duration
     /// Limits of what waits in a partition; nil for none.
@@ -36,6 +39,7 @@ package struct QueueConfiguration: Hashable, Sendable {
     package init(_ values: [String: String]) {
         func limit(_ key: String) -> Int? { values[key].flatMap(wholeNumber).flatMap { $0 < 0 ? nil : $0 } }
         isQueue = values[Self.queueKey].map(isTrue) ?? false
+        isDeclared = values[Self.declarationKey] != nil
         namedGroups = values[Self.groupsKey].map { Set(splitList($0)).sorted() } ?? []
         keepTime = .milliseconds(min(limit(Self.keepKey) ?? 60_000, 31_536_000_000))
         (recordsMax, bytesMax) = (limit(Self.recordsKey), limit(Self.bytesKey))
@@ -49,5 +53,5 @@ package struct QueueConfiguration: Hashable, Sendable {
     package var hasLimit: Bool { recordsMax != nil || bytesMax != nil }
 
     /// Whether a broker that knows no queues would break what the topic asks for.
-    package var isUsed: Bool { isQueue || !namedGroups.isEmpty || hasLimit || ttl != nil }
+    package var isUsed: Bool { isQueue || isDeclared || !namedGroups.isEmpty || hasLimit || ttl != nil }
 }

@@ -213,6 +213,8 @@ extension Controller {
             }
         case .group where resource.name.isEmpty:
             throw ApiError(.invalidRequest, "Default group resources are not allowed.")
+        case .group where DefinitionShard.isOne(resource.name):
+            throw ApiError(.invalidRequest, "\(resource.name) has definitions of AMQP. Change them with martlet amqp.")
         case .clientMetrics where resource.name.isEmpty:
             throw ApiError(.invalidRequest, "Subscription name can't be empty")
         default: break

@@ -9,7 +9,7 @@ import WireProtocol
 extension Controller {
     /// Returns the configuration of a topic with all that a queue has written out. With one replica only a sync keeps a record.
     func withQueueDefaults(_ configuration: [String: String], replicas: [[NodeId]], isNew: Bool) -> [String: String] {
-        guard QueueConfiguration(configuration).isQueue else { return configuration }
+        guard case let queue = QueueConfiguration(configuration), queue.isQueue || queue.isDeclared else { return configuration }
         var defaults = QueueConfiguration.topicDefaults
         if isNew, replicas.first?.count == 1 { defaults["durability"] = "fsync" }
         return configuration.merging(defaults) { own, _ in own }
@@ -20,7 +20,7 @@ extension Controller {
         let queue = QueueConfiguration(configuration)
         guard queue.isUsed else { return }
         guard !TopicName.isInternal(name) else { throw ApiError(.invalidConfig, "\(name) is internal, and cannot be a queue.") }
-        if queue.isQueue, replicas.count > 1 { throw Controller.tooManyPartitions(ofQueue: name) }
+        if queue.isQueue || queue.isDeclared, replicas.count > 1 { throw Controller.tooManyPartitions(ofQueue: name) }
         if queue.isQueue, splitList(configuration["cleanup.policy"] ?? "").contains("compact") {
             throw ApiError(.invalidConfig, "A queue cannot be compacted: that would delete records which nobody has done.")
         }

@@ -78,7 +78,11 @@ extension Controller {
     private mutating func plan(
         _ topic: CreateTopicsRequest.CreatableTopic, alsoCreated: Set<String>, _ room: ReplicaRoom
     ) throws(ApiError) -> Plan {
-        try checkName(topic.name, alsoCreated: alsoCreated)
+        try checkName(topic.name)
+        // Clients of AMQP have `a.b` beside `a_b`.
+        if !topic.configs.contains(where: { $0.name == QueueConfiguration.declarationKey }) {
+            try checkCollision(topic.name, alsoCreated: alsoCreated)
+        }
         var configuration: [String: String] = [:]
         for entry in topic.configs {
             guard let value = entry.value else {
@@ -119,7 +123,7 @@ extension Controller {
         return Plan(records: records, result: result)
     }
 
-    private func checkName(_ name: String, alsoCreated: Set<String>) throws(ApiError) {
+    private func checkName(_ name: String) throws(ApiError) {
         if let problem = TopicName.validationError(for: name) {
             throw ApiError(.invalidTopicException, "Topic name is invalid: \(problem)")
         }
@@ -127,6 +131,9 @@ extension Controller {
             throw ApiError(.invalidRequest, "Creation of internal topic \(name) is prohibited.")
         }
         if image.topicIds[name] != nil { throw ApiError(.topicAlreadyExists, "Topic '\(name)' already exists.") }
+    }
+
+    private func checkCollision(_ name: String, alsoCreated: Set<String>) throws(ApiError) {
         guard TopicName.mayCollide(name) else { return }
         let collides = { (other: String) in TopicName.collide(other, name) }
         let existing = image.hasTopic(like: name) ? image.topicIds.keys.filter(collides) : []

@@ -27,6 +27,8 @@ package final class NodePeers {
         case shares
         /// Dead letters: like other records they wait for replicas, and a quota can delay them.
         case deadLetters
+        /// Mail about AMQP's queues.
+        case queues
     }
 
     private struct Key: Hashable {

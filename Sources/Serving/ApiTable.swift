@@ -131,7 +131,13 @@ package struct ApiTable: Sendable {
         Api(DeleteShareGroupOffsetsRequest.self, DeleteShareOffsetsHandler.handle),
         Api(InitializeShareGroupStateRequest.self, kind: .node, askStateCoordinators),
         Api(ReadShareGroupStateRequest.self, kind: .node, askStateCoordinators),
-        Api(WriteShareGroupStateRequest.self, kind: .node, askStateCoordinators),
+        Api(WriteShareGroupStateRequest.self, kind: .node, length: .any) { request, call in
+            guard !request.mail.isEmpty else { return askStateCoordinators(request, call) }
+            call.waitsForOthers()
+            call.shard.shares.receive(mail: request.mail) { receipt in
+                call.answer(WriteShareGroupStateResponse { $0.receipt = receipt })
+            }
+        },
         Api(DeleteShareGroupStateRequest.self, kind: .node, askStateCoordinators),
         Api(ReadShareGroupStateSummaryRequest.self, kind: .node, askStateCoordinators),
     ]

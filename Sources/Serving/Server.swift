@@ -1,6 +1,6 @@
 // What a node has for Kafka's protocol: its listeners, the quotas of clients, and one `Shard` per event loop.
 
-import Basics
+package import Basics
 package import ClusterImage
 import Configuration
 import Coordinators
@@ -12,7 +12,7 @@ import Monitoring
 import Quotas
 package import Replicas
 package import Security
-import Shares
+package import Shares
 package import Synchronization
 package import Telemetry
 import Transactions
@@ -61,6 +61,9 @@ package final class Server: Sendable {
             }
         }
     }
+
+    /// The share groups in the loop of the queues.
+    package var queueGroups: Confined<LocalShareGroups> { shareLoops.ofQueues }
 
     // MARK: Listening
 

@@ -1,10 +1,11 @@
 // The share groups whose partitions this node leads. All of a group is on one loop: the sessions of its members, the windows of its partitions,
 // and the fetches that wait. So nothing here needs a lock, and members of many connections share one order of events.
 //
-// Requests come from the loops of their connections by mailbox, and the end of a connection comes behind its last request.
+// The groups of queues are all on the last loop, where AMQP's channels are, too. Requests come from the loops of their connections by mailbox, and the end of a connection comes behind its last request.
 
 package import Access
-import Basics
+package import Basics
+package import Bytes
 import ClusterImage
 import Configuration
 package import Coordinators
@@ -38,11 +39,14 @@ package final class ShareLoops: Sendable {
     let sessionCount = Atomic(0)
 
     package init(count: Int) { (groups, coordinators) = (PerLoop(count: count), PerLoop(count: count)) }
+
+    /// The groups in the loop of the queues.
+    package var ofQueues: Confined<LocalShareGroups> { groups[groups.all.count - 1] }
 }
 
 /// The share groups of one loop. Its functions for members take any group, and go to the loop that has it.
 package final class LocalShareGroups {
-    let context: LoopContext
+    package let context: LoopContext
     let loops: ShareLoops
     package let coordinators: ShareStateCoordinators
     /// Reads and writes the stored states of share partitions, at the brokers that coordinate them.
@@ -52,6 +56,8 @@ package final class LocalShareGroups {
     /// For each topic the number of windows that each group has.
     private var windowCounts: [Uuid: [String: Int]] = [:]
     private(set) lazy var kept = KeptWindows(self)
+    /// Only the loop of the queues has one.
+    package var otherProtocol: (any QueueProtocol)?
     var counters = ShareCounters()
     var losses = ShareLosses()
     /// The size of a stored state, at most; nil while there is no topic for them.
@@ -122,6 +128,11 @@ package final class LocalShareGroups {
             }, then: then)
     }
 
+    /// Hands the other protocol of queues what another broker has sent. `then` gets the receipt.
+    package func receive(mail: ByteSlice, then: @escaping (ByteSlice) -> Void) {
+        visit("queue.", { owner, finish in finish(owner.otherProtocol?.receive(mail: mail) ?? .empty) }, then: then)
+    }
+
     /// Waits until `deadline` for windows that read their states.
     private func explain(_ groupId: String, by deadline: Instant, _ finish: @escaping ([(name: String, value: String)]) -> Void) {
         kept.loadAtOnce(ofQueue: groupId)
@@ -136,7 +147,9 @@ package final class LocalShareGroups {
     func owns(_ groupId: String) -> Bool { owner(of: groupId).confinement.isInside }
 
     private func owner(of groupId: String) -> Confined<LocalShareGroups> {
-        loops.groups[Int(CoordinatorTopic.partition(of: groupId, count: context.node.environment.loops.count))]
+        let count = context.node.environment.loops.count
+        let isOfQueue = groupId.utf8.starts(with: "queue.".utf8) || groupId.utf8.starts(with: "queue-".utf8)
+        return loops.groups[isOfQueue ? count - 1 : Int(CoordinatorTopic.partition(of: groupId, count: count))]
     }
 
     /// Runs `work` in the loop of the group. What it gives to its closure comes back to `then` in this loop.
@@ -208,6 +221,7 @@ package final class LocalShareGroups {
         for id in hasView ? view.changed.union(kept.lateTopics).sorted() : view.byId.keys.sorted() { updateTopic(id) }
         hasView = true
         coordinators.driver.updateView()
+        otherProtocol?.updateView()
     }
 
     private func updateTopic(_ id: Uuid) {
@@ -217,6 +231,7 @@ package final class LocalShareGroups {
 
     package func close() {
         kept.isClosed = true
+        otherProtocol.take()?.close()
         for group in groups.values { group.close() }
         groups = [:]
         // A loop without connections of its own closes first, and those of others wait for these.

@@ -55,6 +55,8 @@ final class SharePartitionLeader {
     /// What the topic asks of share groups.
     private(set) var queue = QueueConfiguration([:])
     var takers = ShareTakers()
+    /// Another protocol that hands out records of the window.
+    weak var cursor: QueueCursor?
     /// Whether a member has asked for the partition. Else the leader may only look whether the group reads it.
     var wasAsked = false
     /// Whether the pool reads what records say of themselves.
@@ -120,6 +122,7 @@ final class SharePartitionLeader {
 
     private func fail(_ code: ErrorCode) {
         state = .failed(code)
+        cursor?.onChange()
         group.localGroups.kept.finishLoading(stateKey)
         guard wasAsked, !group.sessions.isEmpty else { return group.remove(self) }
         logProblem(code)
@@ -223,6 +226,14 @@ final class SharePartitionLeader {
         }
     }
 
+    /// Writes what has changed. `completion` runs when that is stored, or cannot be.
+    func store(_ completion: @escaping (ShareResult) -> Void) {
+        guard case .active = state else { return completion(ShareResult(.notLeaderOrFollower)) }
+        waiting.append(completion)
+        window.requestWrite()
+        update()
+    }
+
     func release(_ holder: Int32) {
         guard !isClosed else { return }
         takers.remove(holder)
@@ -251,6 +262,7 @@ final class SharePartitionLeader {
         write()
         arm()
         deadLetters.begin()
+        cursor?.onChange()
     }
 
     private func write() {
@@ -375,7 +387,7 @@ final class SharePartitionLeader {
 
     /// Whether the window can be removed, since members are gone and the stored state says all.
     func mayEnd() -> Bool {
-        guard isIdle, !(isKept && isReading) else { return false }
+        guard cursor == nil, isIdle, !(isKept && isReading) else { return false }
         passMarkers()
         return isIdle && !(isKept && isActive && replica.hasRecords)
     }
@@ -400,6 +412,7 @@ final class SharePartitionLeader {
     func close() {
         guard !isClosed else { return }
         state = .closed
+        cursor?.onChange()
         duties?.close()
         group.localGroups.kept.finishLoading(stateKey)
         if let timer { loop.cancel(timer.token) }

@@ -1,6 +1,8 @@
 // Types of resources that only Martlet has (Docs/decisions/0006). DescribeConfigs returns them as configurations.
 
 extension DescribeConfigsRequest {
+    /// The definitions of AMQP. IncrementalAlterConfigs changes them.
+    package static let amqpType: Int8 = 119
     /// The requests that this broker has refused lately.
     package static let rejectionsType: Int8 = 120
     /// The metrics of this broker.

@@ -1,45 +1,10 @@
 // The consumers of a channel, and the deliveries that it holds until its client acknowledges them.
 
+import Basics
 import Bytes
-
-final class Consumer {
-    static let weight = 512
-
-    let tag: Name
-    /// The channel ends its consumers before it goes.
-    unowned let channel: AmqpChannel
-    let queue: MemoryQueue
-    let needsAcknowledgements: Bool
-    let isExclusive: Bool
-    let priority: Int
-    /// Deliveries that it may hold; 0 for any number.
-    private let prefetch: Int
-    fileprivate var heldCount = 0
-
-    fileprivate init(_ subscription: Subscription, tag: Name, _ channel: AmqpChannel, _ queue: MemoryQueue) {
-        (self.tag, self.channel, self.queue, prefetch) = (tag, channel, queue, channel.prefetch.each)
-        needsAcknowledgements = subscription.needsAcknowledgements
-        isExclusive = subscription.isExclusive && queue.settings.kind == .classic
-        priority = subscription.arguments["x-priority"]?.number ?? 0
-    }
-
-    var hasRoom: Bool {
-        guard channel.client.takesDeliveries else { return false }
-        let all = channel.prefetch.all
-        return !needsAcknowledgements || ((prefetch == 0 || heldCount < prefetch) && (all == 0 || channel.consumedCount < all))
-    }
-
-    func deliver(_ entry: QueuedMessage) { channel.deliver(entry, to: self) }
-}
-
-/// A message that a channel holds.
-struct Delivery {
-    let tag: UInt64
-    let entry: QueuedMessage
-    let queue: MemoryQueue
-    /// Nil after a basic.get.
-    let consumer: Consumer?
-}
+import Configuration
+import Environment
+import Metadata
 
 extension AmqpChannel {
     // MARK: Consumers
@@ -48,7 +13,12 @@ extension AmqpChannel {
         guard size == 0 else { throw AmqpError(.notImplemented, "prefetch_size!=0 (\(size))") }
         if isGlobal { prefetch.all = count } else { prefetch.each = count }
         respond(to: method)
-        dispatch()
+        guard isGlobal else { return }
+        for consumer in consumers.values.sorted(by: { $0.terms.id < $1.terms.id }) {
+            consumer.applyPrefetch()
+            consumer.handle.send(.limit(consumer: consumer.terms.id, prefetch: consumer.terms.prefetch))
+        }
+        deliverParked()
     }
 
     func consume(_ subscription: Subscription, _ method: ClientMethod) throws(AmqpError) {
@@ -56,40 +26,48 @@ extension AmqpChannel {
         guard consumers[tag] == nil, replies?.tag != tag else {
             throw AmqpError(.notAllowed, "attempt to reuse consumer tag '\(tag)'")
         }
-        guard subscription.queue != AmqpChannel.replyQueue else {
-            guard !subscription.needsAcknowledgements else {
-                throw AmqpError(.preconditionFailed, "reply consumer cannot acknowledge")
+        guard subscription.queue != AmqpChannel.replyQueue else { return try consumeReplies(subscription, tag: tag, method) }
+        let queue = try queue(subscription.queue)
+        let consumer = try Consumer(subscription, tag: tag, self, queue)
+        try host.requireRoom(Consumer.weight)
+        ask(.consume(consumer.terms), of: queue, method) { [self] answer throws(AmqpError) in
+            guard let answer else { throw AmqpError(.notFound, "no \(queue.title)") }
+            switch answer.refusal {
+            case .exclusiveUse: throw AmqpError(.accessRefused, "\(queue.title) in exclusive use")
+            case .tooManyConsumers:
+                throw AmqpError(.preconditionFailed, "\(queue.title) has \(QueueLeaders.consumersMax) consumers, and can have no more")
+            case nil: break
             }
-            guard replies == nil else { throw AmqpError(.preconditionFailed, "reply consumer already set") }
-            let address = host.makeName("\(AmqpChannel.replyQueue).")
-            (replies, host.replyChannels[address]) = ((tag, address), self)
-            return respond(to: method) { $0.write(name: tag) }
+            guard isOpen else { return consumer.handle.remove(consumer: consumer.terms.id) }
+            (consumer.terms.start, consumers[tag]) = (.offset(answer.start), consumer)
+            host.definitionMemory.used += Consumer.weight
+            consumer.handle.add(consumer)
+            respond(to: method) { $0.write(name: tag) }
         }
-        let consumer = Consumer(subscription, tag: tag, self, try queue(subscription.queue))
-        try host.definitionMemory.take(Consumer.weight)
-        do {
-            try consumer.queue.add(consumer)
-        } catch {
-            host.definitionMemory.used -= Consumer.weight
-            throw error
-        }
-        consumers[tag] = consumer
-        respond(to: method) { $0.write(name: tag) }
-        consumer.queue.dispatch()
     }
+
+    private func consumeReplies(_ subscription: Subscription, tag: Name, _ method: ClientMethod) throws(AmqpError) {
+        guard !subscription.needsAcknowledgements else { throw AmqpError(.preconditionFailed, "reply consumer cannot acknowledge") }
+        guard replies == nil else { throw AmqpError(.preconditionFailed, "reply consumer already set") }
+        let address = host.makeName("\(AmqpChannel.replyQueue).\(host.nodeId).")
+        (replies, virtualHost.replyChannels[address]) = ((tag, address), self)
+        respond(to: method) { $0.write(name: tag) }
+    }
+
+    func endReplies() { if let address = replies.take()?.address { virtualHost.replyChannels[address] = nil } }
 
     /// The channel keeps what the consumer holds. An unknown tag is no error.
     func cancel(_ tag: Name, _ method: ClientMethod) {
         if replies?.tag == tag { endReplies() }
-        let queue = consumers[tag].map(remove)
-        respond(to: method) { $0.write(name: tag) }
-        queue?.dispatch()
+        guard let consumer = consumers[tag] else { return respond(to: method) { $0.write(name: tag) } }
+        remove(consumer)
+        let finish = waiting(method) { [self] (_: QueueHandle.Reply) in respond(to: method) { $0.write(name: tag) } }
+        consumer.handle.ask(.sync, within: .seconds(5), then: finish)
     }
 
     /// The queue of `consumer` was deleted.
     func handleEndOfQueue(_ consumer: Consumer) {
-        consumers[consumer.tag] = nil
-        host.definitionMemory.used -= Consumer.weight
+        remove(consumer)
         guard client.terms.takesCancels else { return }
         client.send(
             Frame.method(MethodId(60, 30), on: number) {
@@ -98,46 +76,51 @@ extension AmqpChannel {
             })
     }
 
-    private func remove(_ consumer: Consumer) -> MemoryQueue {
+    func remove(_ consumer: Consumer) {
         consumers[consumer.tag] = nil
         host.definitionMemory.used -= Consumer.weight
-        consumer.queue.remove(consumer)
-        return consumer.queue
-    }
-
-    private func endReplies() { if let address = replies.take()?.address { host.replyChannels[address] = nil } }
-
-    /// The channel ends: others get what it holds.
-    func release() {
-        endReplies()
-        forgetUncommitted()
-        let queues = Array(consumers.values).map(remove)
-        finish(takeHeld(upTo: lastTag), .requeued)
-        dispatch(queues)
-    }
-
-    /// The consumers may have room again.
-    func dispatch() { dispatch(consumers.values.map(\.queue)) }
-
-    private func dispatch(_ queues: [MemoryQueue]) {
-        guard queues.count > 1 else { return queues.first?.dispatch() ?? () }
-        let distinct = Dictionary(queues.map { ($0.serial, $0) }) { first, _ in first }.sorted { $0.key < $1.key }.map(\.value)
-        dispatchCount += 1
-        for queue in distinct.rotated(by: dispatchCount) { queue.dispatch() }
+        consumer.handle.remove(consumer: consumer.terms.id)
+        touch(consumer.handle)
+        for (entry, _) in parked.filter({ $0.consumer === consumer }) { consumer.handle.settle(entry.id, consumer: consumer.terms.id, .unsent) }
+        parked.removeAll { $0.consumer === consumer }
     }
 
     // MARK: Deliveries
 
-    func deliver(_ entry: QueuedMessage, to consumer: Consumer) {
-        lastTag += 1
-        if consumer.needsAcknowledgements {
-            held[lastTag] = Delivery(tag: lastTag, entry: entry, queue: consumer.queue, consumer: consumer)
-            (consumer.heldCount, consumedCount) = (consumer.heldCount + 1, consumedCount + 1)
+    private var hasRoom: Bool { prefetch.all == 0 || consumedCount < prefetch.all }
+
+    /// The leader has given the consumer a message.
+    func receive(_ entry: QueuedMessage, for consumer: Consumer) {
+        if consumer.isOfStream {
+            consumer.terms.start = .offset(entry.id + 1)
+            guard consumer.wants(entry.message) else { return consumer.handle.settle(entry.id, consumer: consumer.terms.id, .done) }
         }
-        send(MethodId(60, 60), entry.message, properties: properties(of: entry, in: consumer.queue)) {
+        if consumer.needsAcknowledgements, !hasRoom { parked.append((entry, consumer)) } else { deliver(entry, to: consumer) }
+    }
+
+    private func deliverParked() {
+        while hasRoom, let (entry, consumer) = parked.popFirst() { deliver(entry, to: consumer) }
+        parked.forgetRemoved()
+    }
+
+    private func deliver(_ entry: QueuedMessage, to consumer: Consumer) {
+        keep(entry, of: consumer.handle, consumer: consumer.terms.id, isHeld: consumer.needsAcknowledgements)
+        send(MethodId(60, 60), entry.message, properties: properties(of: entry, in: consumer.handle.queue)) {
             $0.write(name: consumer.tag)
-            writeOrigin(of: entry.message, isRedelivered: entry.returnCount > 0, to: &$0)
+            writeOrigin(of: entry.message, isRedelivered: entry.isRedelivered, to: &$0)
         }
+    }
+
+    /// Gives a message the next tag. One that needs no acknowledgement is done.
+    private func keep(_ entry: QueuedMessage, of handle: QueueHandle, consumer: Int64, isHeld: Bool) {
+        lastTag += 1
+        guard isHeld else {
+            touch(handle)
+            return handle.settle(entry.id, consumer: consumer, .done)
+        }
+        held[lastTag] = Delivery(tag: lastTag, id: entry.id, handle: handle, consumer: consumer, time: host.loop.now)
+        if consumer != 0 { consumedCount += 1 }
+        if heldTimer == nil { watchHeld() }
     }
 
     /// A reply is delivered at most once: a client that does not read loses it.
@@ -150,15 +133,29 @@ extension AmqpChannel {
         }
     }
 
-    func get(from queue: MemoryQueue, needsAcknowledgement: Bool) {
-        guard let entry = queue.take() else {
-            return client.send(Frame.method(MethodId(60, 72), on: number) { $0.write(name: "") })
+    func get(from name: Name, needsAcknowledgement: Bool, _ method: ClientMethod) throws(AmqpError) {
+        let queue = try queue(name)
+        guard queue.declared.kind != .stream else {
+            throw AmqpError(.notImplemented, "basic.get not supported by stream queues \(queue.title)")
         }
-        lastTag += 1
-        if needsAcknowledgement { held[lastTag] = Delivery(tag: lastTag, entry: entry, queue: queue, consumer: nil) }
-        send(MethodId(60, 71), entry.message, properties: properties(of: entry, in: queue)) {
-            writeOrigin(of: entry.message, isRedelivered: entry.returnCount > 0, to: &$0)
-            $0.writeInteger(UInt32(clamping: queue.readyCount))
+        guard queue.declared.kind != .quorum || !queue.declared.hasOneActiveConsumer else {
+            throw AmqpError(
+                .resourceLocked,
+                "cannot obtain access to locked \(queue.title). basic.get operations are not supported by quorum queues with single active consumer")
+        }
+        ask(.get, of: queue, method) { [self] answer throws(AmqpError) in
+            guard let answer else { throw AmqpError(.notFound, "no \(queue.title)") }
+            guard let entry = answer.entry else {
+                return isOpen ? client.send(Frame.method(MethodId(60, 72), on: number) { $0.write(name: "") }) : ()
+            }
+            let handle = host.handle(of: queue)
+            guard isOpen else { return handle.settle(entry.id, consumer: 0, .unsent) }
+            handle.hold(entry.mark, consumer: 0)
+            keep(entry, of: handle, consumer: 0, isHeld: needsAcknowledgement)
+            send(MethodId(60, 71), entry.message, properties: properties(of: entry, in: queue)) {
+                writeOrigin(of: entry.message, isRedelivered: entry.isRedelivered, to: &$0)
+                $0.writeInteger(UInt32(clamping: answer.readyCount))
+            }
         }
     }
 
@@ -169,16 +166,35 @@ extension AmqpChannel {
         writer.write(name: message.keys[0])
     }
 
-    /// A quorum queue says how often a message has come back; nil for the properties as they are.
-    private func properties(of entry: QueuedMessage, in queue: MemoryQueue) -> ByteSlice? {
-        guard entry.returnCount > 0, queue.settings.kind == .quorum, var properties = try? Properties(entry.message.properties)
-        else {
-            return nil
-        }
+    /// A quorum queue says how often a message has come back, and a stream where it is; nil for the properties as they are.
+    private func properties(of entry: QueuedMessage, in queue: QueueDefinition) -> ByteSlice? {
+        let kind = queue.declared.kind
+        guard kind == .stream || kind == .quorum && entry.returnCount > 0, var properties = try? Properties(entry.message.properties)
+        else { return nil }
         var headers = properties.headers ?? [:]
-        headers["x-delivery-count"] = .long(entry.returnCount)
+        if kind == .stream {
+            headers["x-stream-offset"] = .long(Int(entry.id))
+            properties[.deliveryMode] = properties[.deliveryMode] ?? Name([1])
+        } else {
+            headers["x-delivery-count"] = .long(entry.returnCount)
+        }
         properties.headers = headers
         return properties.encoded
+    }
+
+    /// Closes the channel when it has held a message for too long, since that keeps all later ones on the disk.
+    private func watchHeld() {
+        let limit = min(host.node.configuration.int("martlet.amqp.consumer.timeout.ms"), Message.millisecondsMax)
+        let deliveries = held.values + uncommittedAcknowledgements.flatMap(\.deliveries)
+        guard let oldest = deliveries.map(\.time).min() else { return heldTimer = nil }
+        let left = limit == 0 ? .seconds(86_400) : oldest + .milliseconds(limit) - host.loop.now
+        guard left <= .zero else { return heldTimer = host.after(left) { [self] in watchHeld() } }
+        client.fail(
+            self,
+            AmqpError(
+                .preconditionFailed,
+                "delivery acknowledgement on channel \(number) timed out. Timeout value used: \(limit) ms. Acknowledge sooner, or raise"
+                    + " martlet.amqp.consumer.timeout.ms"))
     }
 
     // MARK: Acknowledgements
@@ -192,7 +208,7 @@ extension AmqpChannel {
         } else {
             throw AmqpError(.preconditionFailed, "unknown delivery tag \(acknowledgement.tag)")
         }
-        guard case .transactional = mode else { return finish(deliveries, acknowledgement.outcome) }
+        guard mode == .transactional else { return finish(deliveries, acknowledgement.outcome) }
         if !deliveries.isEmpty { uncommittedAcknowledgements.append((deliveries, acknowledgement.outcome)) }
     }
 
@@ -203,7 +219,7 @@ extension AmqpChannel {
     }
 
     /// Removes the deliveries up to `tag`, and returns them in their order.
-    private func takeHeld(upTo tag: UInt64) -> [Delivery] {
+    func takeHeld(upTo tag: UInt64) -> [Delivery] {
         guard tag >= firstHeld else { return [] }
         let tags = tag - firstHeld < held.count ? Array(firstHeld...tag) : held.keys.filter { $0 <= tag }.sorted()
         firstHeld = tag + 1
@@ -211,16 +227,12 @@ extension AmqpChannel {
     }
 
     func finish(_ deliveries: [Delivery], _ outcome: Acknowledgement.Outcome) {
+        let settlement: Settlement = outcome == .done ? .done : outcome == .requeued ? .requeued : .rejected
         for delivery in deliveries {
-            if let consumer = delivery.consumer {
-                (consumer.heldCount, consumedCount) = (consumer.heldCount - 1, consumedCount - 1)
-            }
-            switch outcome {
-            case .done: break
-            case .requeued: delivery.queue.requeue(delivery.entry)
-            case .rejected: delivery.queue.reject(delivery.entry)
-            }
+            if delivery.consumer != 0 { consumedCount -= 1 }
+            delivery.handle.settle(delivery.id, consumer: delivery.consumer, settlement)
+            touch(delivery.handle)
         }
-        dispatch(deliveries.map(\.queue) + (prefetch.all > 0 ? consumers.values.map(\.queue) : []))
+        deliverParked()
     }
 }

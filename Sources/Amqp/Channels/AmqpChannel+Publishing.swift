@@ -1,15 +1,51 @@
 // What a channel does with the messages that its client publishes: checks and routes them, and confirms them or keeps them for a commit.
 
+import Basics
 import Bytes
 
 /// A message with the queues that it was routed to when it came.
 struct RoutedMessage {
     let message: Message
     let isMandatory: Bool
-    let queues: [MemoryQueue]
+    let queues: [QueueDefinition]
 
-    /// What it will have in its queues, which counts while it waits for a commit.
-    var weight: Int { queues.count * (8 + QueuedMessage.weight) }
+    /// What counts while it waits for a commit.
+    var weight: Int { message.weight + queues.count * 104 }
+}
+
+/// The publishes of a channel that the client has no ack or nack for.
+struct Confirms {
+    /// From the tag `first` on. Nil for a publish that waits; true for one that the client knows of.
+    private var states: ArraySlice<Bool?> = []
+    private var first: UInt64 = 1
+    /// Tags with a fate that the client does not know yet.
+    private var due: [(tag: UInt64, isStored: Bool)] = []
+
+    mutating func add() -> UInt64 {
+        states.append(nil)
+        return first + UInt64(states.count) - 1
+    }
+
+    /// Returns whether it is the first since `takeDue`.
+    mutating func finish(_ tag: UInt64, isStored: Bool) -> Bool {
+        due.append((tag, isStored))
+        return due.count == 1
+    }
+
+    /// Returns what to send, in order. One ack stands for several where no earlier publish is open.
+    mutating func takeDue() -> [(tag: UInt64, isStored: Bool, isMultiple: Bool)] {
+        var frames: [(tag: UInt64, isStored: Bool, isMultiple: Bool)] = []
+        var joinsLast = false
+        for (tag, isStored) in exchange(&due, with: []).sorted(by: { $0.tag < $1.tag }) {
+            let isFirst = tag == first
+            states[states.startIndex + Int(tag - first)] = true
+            while states.first == .some(true) { (states, first) = (states.dropFirst(), first + 1) }
+            if isFirst, isStored, joinsLast { frames[frames.count - 1] = (tag, true, true) } else { frames.append((tag, isStored, false)) }
+            joinsLast = isFirst && isStored
+        }
+        states.forgetRemoved()
+        return frames
+    }
 }
 
 extension AmqpChannel {
@@ -18,11 +54,40 @@ extension AmqpChannel {
     static let noRoomForTransaction = AmqpError(
         .preconditionFailed, "the queues have no room for this transaction (martlet.amqp.queues.max.bytes)")
 
-    func publish(_ publication: Publication, _ content: Command.Content?) throws(AmqpError) {
+    /// Returns whether the command is done with its memory. Else it counts until the message has its fate, so that a client cannot send
+    /// faster than the logs write.
+    func publish(_ publication: Publication, _ command: Command) throws(AmqpError) -> Bool {
+        let routed = try route(publication, command.content)
+        guard mode != .transactional else {
+            uncommittedMessages.append(routed)
+            host.messageMemory.used += routed.weight
+            guard !host.messageMemory.isExceeded else { throw AmqpChannel.noRoomForTransaction }
+            return true
+        }
+        let (tag, byteCount) = (mode == .confirming ? confirms.add() : nil, command.byteCount)
+        enqueue(routed) { [self] fate in
+            client.countHandled(byteCount)
+            if let tag, confirms.finish(tag, isStored: fate == .stored) { client.confirmSoon(self) }
+        }
+        return false
+    }
+
+    func sendConfirms() {
+        for (tag, isStored, isMultiple) in confirms.takeDue() where client.has(self) {
+            client.send(
+                Frame.method(isStored ? MethodId(60, 80) : MethodId(60, 120), on: number) {
+                    $0.writeInteger(tag)
+                    $0.write(bits: isMultiple)
+                })
+        }
+    }
+
+    private func route(_ publication: Publication, _ content: Command.Content?) throws(AmqpError) -> RoutedMessage {
         guard !publication.isImmediate else { throw AmqpError(.notImplemented, "immediate=true") }
         let name = publication.exchange
-        if !name.isEmpty, try host.exchange(name).declaration.isInternal {
-            throw AmqpError(.accessRefused, "cannot publish to internal \(Resource.exchange(name))")
+        try client.require(.write, .exchange(name))
+        if !name.isEmpty, case let exchange = try virtualHost.exchange(name), exchange.declaration.isInternal {
+            throw AmqpError(.accessRefused, "cannot publish to internal \(exchange.title)")
         }
         switch content {
         case nil: preconditionFailure("a publish is a command only with its content")
@@ -31,13 +96,12 @@ extension AmqpChannel {
                 .preconditionFailed, "message size \(size) is larger than configured max size \(CommandAssembler.bodyMax)")
         case .message(let given, let body):
             var properties = try checked(given)
-            let (keys, hidden) = ([publication.key] + (try keys(in: "CC", of: given)), try keys(in: "BCC", of: given))
+            var (keys, hidden) = ([publication.key], [Name]())
+            if given.headers != nil { (keys, hidden) = try (keys + self.keys(in: "CC", of: given), self.keys(in: "BCC", of: given)) }
             if !hidden.isEmpty { properties.headers?["BCC"] = nil }
-            let message = Message(exchange: name, keys: keys, properties, body: body, host.messageMemory)
-            let routed = RoutedMessage(
-                message: message, isMandatory: publication.isMandatory, queues: host.route(from: name, keys + hidden, given.headers)
-            )
-            try accept(routed)
+            return RoutedMessage(
+                message: Message(exchange: name, keys: keys, properties, body: body), isMandatory: publication.isMandatory,
+                queues: virtualHost.route(from: name, keys + hidden, given, steps: &host.routingSteps))
         }
     }
 
@@ -67,77 +131,76 @@ extension AmqpChannel {
         return keys.compactMap(\.name)
     }
 
-    private func accept(_ routed: RoutedMessage) throws(AmqpError) {
-        switch mode {
-        case .plain: _ = enqueue(routed)
-        case .confirming(let last):
-            mode = .confirming(last + 1)
-            let id = enqueue(routed) ? MethodId(60, 80) : MethodId(60, 120)
-            client.send(
-                Frame.method(id, on: number) {
-                    $0.writeInteger(last + 1)
-                    $0.write(bits: false)
-                })
-        case .transactional:
-            uncommittedMessages.append(routed)
-            host.messageMemory.used += routed.weight
-            guard !host.messageMemory.isExceeded else { throw AmqpChannel.noRoomForTransaction }
-        }
+    /// The broker whose channel may wait for direct replies at `address`.
+    func replyBroker(_ address: Name) -> NodeId? {
+        guard address.hasPrefix("amq.rabbitmq.reply-to.") else { return nil }
+        guard virtualHost.replyChannels[address] == nil else { return host.nodeId }
+        let node = address.description.split(separator: ".").dropFirst(3).first.flatMap { Int32($0) }.map { NodeId($0) }
+        return node.flatMap { $0 != host.nodeId && host.mailroom.reaches($0) ? $0 : nil }
     }
 
-    /// Returns false if a queue rejects the message; the others keep it.
-    private func enqueue(_ routed: RoutedMessage) -> Bool {
+    /// `then` gets the worst fate that the message has in its queues; the others keep it.
+    private func enqueue(_ routed: RoutedMessage, then: @escaping (Fate) -> Void) {
         let message = routed.message
-        if message.exchange.isEmpty, let waiting = host.replyChannels[message.keys[0]] {
-            waiting.deliverReply(message)
-            return true
-        }
-        if routed.queues.isEmpty, routed.isMandatory {
+        if routed.queues.isEmpty, message.exchange.isEmpty, let node = replyBroker(message.keys[0]) {
+            if host.mailroom.hasRoom(for: node) {
+                host.mailroom.send(.reply(host: virtualHost.name, address: message.keys[0], message), to: node)
+            }
+        } else if routed.queues.isEmpty, routed.isMandatory {
             send(MethodId(60, 50), message) {
                 $0.writeInteger(UInt16(312))
                 for name in ["NO_ROUTE", message.exchange, message.keys[0]] { $0.write(name: name) }
             }
         }
-        return routed.queues.count { host.queues[$0.name] === $0 && !$0.add(message) } == 0
+        openCount += 1
+        host.publish(message, to: routed.queues) { [self] fate in
+            then(fate)
+            openCount -= 1
+            if openCount == 0 { for waiter in exchange(&onPublished, with: []) { waiter() } }
+        }
     }
 
     // MARK: Modes
 
-    func selectConfirms() throws(AmqpError) {
-        if case .transactional = mode { throw AmqpError(.preconditionFailed, "cannot switch from tx to confirm mode") }
-        if case .plain = mode { mode = .confirming(0) }
+    func select(_ wanted: Mode, _ method: ClientMethod) throws(AmqpError) {
+        guard mode == .plain || mode == wanted else {
+            let change = wanted == .confirming ? "tx to confirm" : "confirm to tx"
+            throw AmqpError(.preconditionFailed, "cannot switch from \(change) mode")
+        }
+        mode = wanted
+        respond(to: method)
     }
 
-    func selectTransactions() throws(AmqpError) {
-        if case .confirming = mode { throw AmqpError(.preconditionFailed, "cannot switch from confirm to tx mode") }
-        mode = .transactional
+    /// Responds when all of the transaction is stored. It is not atomic over queues.
+    func commit(_ method: ClientMethod) throws(AmqpError) {
+        guard mode == .transactional else { throw AmqpError(.preconditionFailed, "channel is not transactional") }
+        var worst = Fate.stored
+        for routed in exchange(&uncommittedMessages, with: []) {
+            enqueue(routed) { [host, weight = routed.weight] fate in
+                worst = max(worst, fate)
+                host.messageMemory.used -= weight
+            }
+        }
+        for (deliveries, outcome) in exchange(&uncommittedAcknowledgements, with: []) { finish(deliveries, outcome) }
+        let finish = waiting(method) { [self] (isInTime: Bool) throws(AmqpError) in
+            guard isInTime, worst == .stored else { throw AmqpError(.preconditionFailed, "partial tx completion") }
+            respond(to: method)
+        }
+        flush(within: QueueHandle.timeout * 2, then: finish)
     }
 
-    func commit() throws(AmqpError) {
-        guard case .transactional = mode else { throw AmqpError(.preconditionFailed, "channel is not transactional") }
-        let (messages, acknowledgements) = (uncommittedMessages, uncommittedAcknowledgements)
-        endTransaction()
-        let rejectedCount = messages.count { !enqueue($0) }
-        for (deliveries, outcome) in acknowledgements { finish(deliveries, outcome) }
-        guard rejectedCount == 0 else { throw AmqpError(.preconditionFailed, "partial tx completion") }
-    }
-
-    func rollback() throws(AmqpError) {
-        guard case .transactional = mode else { throw AmqpError(.preconditionFailed, "channel is not transactional") }
+    func rollback(_ method: ClientMethod) throws(AmqpError) {
+        guard mode == .transactional else { throw AmqpError(.preconditionFailed, "channel is not transactional") }
         forgetUncommitted()
+        respond(to: method)
     }
 
     /// The channel holds again what was acknowledged since the last commit.
     func forgetUncommitted() {
-        for delivery in uncommittedAcknowledgements.flatMap(\.deliveries) {
+        for delivery in exchange(&uncommittedAcknowledgements, with: []).flatMap(\.deliveries) {
             held[delivery.tag] = delivery
             firstHeld = min(firstHeld, delivery.tag)
         }
-        endTransaction()
-    }
-
-    private func endTransaction() {
-        host.messageMemory.used -= uncommittedMessages.reduce(0) { $0 + $1.weight }
-        (uncommittedMessages, uncommittedAcknowledgements) = ([], [])
+        host.messageMemory.used -= exchange(&uncommittedMessages, with: []).reduce(0) { $0 + $1.weight }
     }
 }

@@ -1,24 +1,35 @@
-// A channel: handles its methods one after the other. `AmqpChannel+Publishing` and `AmqpChannel+Consuming` have what concerns messages.
+// A channel: handles its methods one after the other. While one waits for a leader or for the controller, the later ones of this channel wait,
+// too. The extensions have what concerns definitions and messages.
 //
-// Owner: the loop of the virtual host.
+// Owner: the loop of the queues.
 
+import Basics
 import Bytes
+import Environment
 
 final class AmqpChannel {
     static let weight = 512
+    /// For how long the end of a channel waits for its messages and acknowledgements to be stored.
+    private static let closeTime = Duration.seconds(10)
 
     /// What the client learns of its publishes.
     enum Mode {
         case plain
-        /// Each gets an ack or a nack; the number is that of the last one.
-        case confirming(UInt64)
+        /// Each gets an ack or a nack.
+        case confirming
         /// Publishes and acknowledgements wait for a commit.
         case transactional
     }
 
     let number: UInt16
-    unowned let client: AmqpClient
+    let client: AmqpClient
+    let host: AmqpHost
+    let virtualHost: VirtualHost
     var mode = Mode.plain
+    var confirms = Confirms()
+    /// Publishes that do not have their fates, and who waits until there is none.
+    var openCount = 0
+    var onPublished: [() -> Void] = []
     var uncommittedMessages: [RoutedMessage] = []
     var uncommittedAcknowledgements: [(deliveries: [Delivery], outcome: Acknowledgement.Outcome)] = []
     var consumers: [Name: Consumer] = [:]
@@ -32,60 +43,69 @@ final class AmqpChannel {
     var prefetch = (each: 0, all: 0)
     /// Deliveries that consumers hold, including those that a commit will acknowledge.
     var consumedCount = 0
-    /// The queues of its consumers take turns in being first, or one of them could use up all room of the client.
-    var dispatchCount = 0
+    /// Messages for its consumers beyond `prefetch.all`: each leader knows only of its own queue.
+    var parked: ArraySlice<(entry: QueuedMessage, consumer: Consumer)> = []
+    /// Looks for deliveries that are held too long.
+    var heldTimer: TimerToken?
     /// The queue that an empty name stands for.
-    private var lastQueue: Name?
-    /// The broker has closed the channel, and drops all methods until the client agrees.
-    private var isClosing = false
+    var lastQueue: Name?
+    /// Changes of definitions that the present method has made.
+    var commitCount = 0
+    /// Commands behind one that waits.
+    var backlog: [Command] = []
+    private var waitCount = 0
+    /// The queues to which it has said something that has no answer.
+    private var touched: [Uuid: QueueHandle] = [:]
+    private var touchedMax = 1024
+    /// False once either side has closed the channel. If the broker has, it drops all methods until the client agrees.
+    private(set) var isOpen = true
 
-    init(_ number: UInt16, _ client: AmqpClient) { (self.number, self.client) = (number, client) }
+    init(_ number: UInt16, _ client: AmqpClient) {
+        (self.number, self.client, host, virtualHost) = (number, client, client.host, client.virtualHost)
+    }
 
-    var host: VirtualHost { client.host }
+    var isWaiting: Bool { waitCount > 0 }
 
-    func handle(_ command: Command) throws(AmqpError) {
+    /// Returns whether the command is done with its memory. Else it tells the client when it is.
+    func handle(_ command: Command) throws(AmqpError) -> Bool {
         let method = command.method
-        guard !isClosing else {
-            if case .closeChannel = method.kind { respond(to: method) }
+        guard isOpen else {
+            if case .closeChannel = method.kind { client.send(Frame.method(method.responseId, on: number)) }
             if case .closeChannelOk = method.kind { client.remove(self) }
-            return
+            return true
         }
+        commitCount = 0
         switch method.kind {
-        case .closeChannel: client.remove(self)
+        case .publish(let publication): return try publish(publication, command)
+        case .acknowledge(let acknowledgement): try acknowledge(acknowledgement)
+        case .closeChannel: close(method)
         case .flow(let isActive):
             guard isActive else { throw AmqpError(.notImplemented, "active=false") }
-            return respond(to: method) { $0.write(bits: true) }
-        case .declareExchange(let declaration): try host.declare(declaration)
-        case .deleteExchange(let name, let ifUnused): try host.deleteExchange(name, ifUnused: ifUnused)
-        case .declareQueue(let declaration): return try declare(declaration, method)
-        case .purge(let name):
-            let count = try queue(name).purge()
-            return respond(to: method) { $0.writeInteger(UInt32(clamping: count)) }
-        case .deleteQueue(let name, let ifUnused, let ifEmpty):
-            let count = try deleteQueue(name, ifUnused: ifUnused, ifEmpty: ifEmpty)
-            return respond(to: method) { $0.writeInteger(UInt32(clamping: count)) }
-        case .bind(let binding): try host.bind(completed(binding), for: client)
-        case .unbind(let binding): try host.unbind(completed(binding), for: client)
-        case .publish(let publication): return try publish(publication, command.content)
-        case .selectConfirms: try selectConfirms()
-        case .selectTransactions: try selectTransactions()
-        case .commit: try commit()
-        case .rollback: try rollback()
-        case .qos(let size, let count, let isGlobal):
-            return try setPrefetch(size: size, count: Int(count), isGlobal: isGlobal, method)
-        case .consume(let subscription): return try consume(subscription, method)
-        case .cancel(let tag): return cancel(tag, method)
-        case .get(let name, let needsAcknowledgement): return try get(from: queue(name), needsAcknowledgement: needsAcknowledgement)
-        case .acknowledge(let acknowledgement): return try acknowledge(acknowledgement)
-        case .recover(let requeues): return try recover(requeues: requeues, method)
-        case .ignored: return
+            respond(to: method) { $0.write(bits: true) }
+        case .declareExchange(let declaration): try declare(declaration, method)
+        case .deleteExchange(let name, let ifUnused): try deleteExchange(name.withoutLineEnds, ifUnused: ifUnused, method)
+        case .declareQueue(let declaration): try declare(declaration, method)
+        case .purge(let name): try purge(name, method)
+        case .deleteQueue(let name, let ifUnused, let ifEmpty): try deleteQueue(name, ifUnused: ifUnused, ifEmpty: ifEmpty, method)
+        case .bind(let binding): try bind(checked(binding), method)
+        case .unbind(let binding): try unbind(checked(binding), method)
+        case .selectConfirms: try select(.confirming, method)
+        case .selectTransactions: try select(.transactional, method)
+        case .commit: try commit(method)
+        case .rollback: try rollback(method)
+        case .qos(let size, let count, let isGlobal): try setPrefetch(size: size, count: Int(count), isGlobal: isGlobal, method)
+        case .consume(let subscription): try consume(subscription, method)
+        case .cancel(let tag): cancel(tag, method)
+        case .get(let name, let needsAcknowledgement): try get(from: name, needsAcknowledgement: needsAcknowledgement, method)
+        case .recover(let requeues): try recover(requeues: requeues, method)
+        case .ignored: break
         default: throw AmqpError(.commandInvalid, "unimplemented method")
         }
-        respond(to: method)
+        return true
     }
 
     func respond(to method: ClientMethod, _ fields: (inout ByteWriter) -> Void = { _ in }) {
-        if method.wantsResponse { client.send(Frame.method(method.responseId, on: number, fields)) }
+        if method.wantsResponse, isOpen { client.send(Frame.method(method.responseId, on: number, fields)) }
     }
 
     /// Sends a method with the content of `message`.
@@ -94,65 +114,86 @@ final class AmqpChannel {
         client.send(Frame.content(properties ?? message.properties, message.body, on: number, frameMax: client.terms.frameMax))
     }
 
-    /// Closes the channel for a soft error.
-    func fail(_ error: AmqpError) {
-        isClosing = true
-        release()
-        client.send(Frame.close(error, on: number))
-    }
+    // MARK: Waiting
 
-    // MARK: Queues
-
-    private func queueName(_ given: Name) throws(AmqpError) -> Name {
-        guard given.isEmpty else { return given.withoutLineEnds }
-        guard let lastQueue else { throw AmqpError(.notFound, "no previously declared queue") }
-        return lastQueue
-    }
-
-    func queue(_ name: Name) throws(AmqpError) -> MemoryQueue { try host.queue(queueName(name), for: client) }
-
-    /// An empty key beside an empty name of a queue stands for that name, too.
-    private func completed(_ given: BindingDeclaration) throws(AmqpError) -> BindingDeclaration {
-        var binding = given
-        binding.source = given.source.withoutLineEnds
-        switch given.destination {
-        case .exchange(let name): binding.destination = .exchange(name.withoutLineEnds)
-        case .queue(let name):
-            binding.destination = .queue(try queueName(name))
-            if name.isEmpty, given.key.isEmpty { binding.key = try queueName(name) }
-        }
-        return binding
-    }
-
-    private func declare(_ declaration: QueueDeclaration, _ method: ClientMethod) throws(AmqpError) {
-        var (name, messages, consumers) = (declaration.name, 0, 1)
-        if name.hasPrefix(AmqpChannel.replyQueue.description) {
-            guard name == AmqpChannel.replyQueue || host.replyChannels[name] != nil else {
-                throw AmqpError(.notFound, "no \(Resource.queue(name))")
+    /// Returns what goes on with `method` later. No other method of the channel begins before that has run; the channel may end meanwhile.
+    func waiting<Value>(_ method: ClientMethod, _ then: @escaping (Value) throws(AmqpError) -> Void) -> (Value) -> Void {
+        waitCount += 1
+        return { [self] value in
+            waitCount -= 1
+            do throws(AmqpError) {
+                try then(value)
+            } catch {
+                if isOpen { client.fail(self, error.at(method.id)) }
             }
-        } else {
-            let queue = try host.declare(declaration, for: client)
-            queue.markUsed()
-            (name, messages, consumers, lastQueue) = (queue.name, queue.readyCount, queue.consumers.count, queue.name)
-        }
-        respond(to: method) {
-            $0.write(name: name)
-            $0.writeInteger(UInt32(clamping: messages))
-            $0.writeInteger(UInt32(clamping: consumers))
+            if !isWaiting { client.resume(exchange(&backlog, with: [])) }
         }
     }
 
-    /// Returns the number of its ready messages. It is no error if there is no such queue.
-    private func deleteQueue(_ name: Name, ifUnused: Bool, ifEmpty: Bool) throws(AmqpError) -> Int {
-        guard host.queues[try queueName(name)] != nil else { return 0 }
-        let queue = try queue(name)
-        guard !ifEmpty || queue.readyCount == 0 else {
-            throw AmqpError(.preconditionFailed, "\(Resource.queue(queue.name)) not empty")
+    /// Asks the leader of a queue. `then` gets nil if the queue was deleted meanwhile.
+    func ask(
+        _ question: Question, of queue: QueueDefinition, _ method: ClientMethod, then: @escaping (Answer?) throws(AmqpError) -> Void
+    ) {
+        let finish = waiting(method) { (reply: QueueHandle.Reply) throws(AmqpError) in
+            switch reply {
+            case .answered(let answer): try then(answer)
+            case .gone: try then(nil)
+            case .timedOut: throw AmqpError(.resourceError, "\(queue.title) has no leader that answers: start its brokers, and try again")
+            }
         }
-        guard !ifUnused || queue.consumers.isEmpty else {
-            throw AmqpError(.preconditionFailed, "\(Resource.queue(queue.name)) in use")
+        host.handle(of: queue).ask(question, then: finish)
+    }
+
+    func touch(_ handle: QueueHandle) {
+        guard touched.updateValue(handle, forKey: handle.queue.id) == nil, touched.count > touchedMax else { return }
+        touched = touched.filter { !$0.value.isGone }
+        touchedMax = max(1024, 2 * touched.count)
+    }
+
+    /// `then` runs when the publishes so far have their fates and all else is stored, so that every other client sees it; it learns whether
+    /// that has happened in time. It may run at once.
+    func flush(within time: Duration, then: @escaping (Bool) -> Void) {
+        let handles = exchange(&touched, with: [:]).sorted { $0.key < $1.key }.map(\.value).filter { !$0.isGone }
+        var remaining = handles.count + (openCount > 0 ? 1 : 0)
+        guard remaining > 0 else { return then(true) }
+        let timer = host.after(time) {
+            remaining = -1
+            then(false)
         }
-        defer { host.delete(queue) }
-        return queue.readyCount
+        let finish = { [host] in
+            remaining -= 1
+            guard remaining == 0 else { return }
+            host.loop.cancel(timer)
+            then(true)
+        }
+        if openCount > 0 { onPublished.append(finish) }
+        for handle in handles { handle.ask(.flush, within: time + .seconds(1)) { _ in finish() } }
+    }
+
+    // MARK: End
+
+    private func close(_ method: ClientMethod) {
+        end(
+            then: waiting(method) { [self] in
+                client.remove(self)
+                client.send(Frame.method(method.responseId, on: number))
+            })
+    }
+
+    /// Ends the channel for its client. `then` runs when others see that.
+    func end(then: @escaping (()) -> Void) {
+        release()
+        flush(within: AmqpChannel.closeTime) { _ in then(()) }
+    }
+
+    /// Others get what the channel holds.
+    func release() {
+        guard isOpen else { return }
+        isOpen = false
+        endReplies()
+        forgetUncommitted()
+        for consumer in consumers.values.sorted(by: { $0.terms.id < $1.terms.id }) { remove(consumer) }
+        finish(takeHeld(upTo: lastTag), .requeued)
+        if let timer = heldTimer.take() { host.loop.cancel(timer) }
     }
 }

@@ -1,12 +1,17 @@
-// An open connection as the virtual host knows it: its commands in their order, its channels, and what its session shall send.
+// An open connection as `AmqpHost` knows it: its commands in their order, its channels, and what its session shall send.
 //
-// Owner: the loop of the virtual host.
+// Owner: the loop of the queues.
 
+import Basics
 import Bytes
+import Operations
 
 /// What a connection has agreed on in its handshake.
 struct ClientTerms: Sendable {
     var user: Name = ""
+    var virtualHost: Name = "/"
+    /// The user may do everything where it has no rights of its own.
+    var isTrusted = false
     var frameMax = 0
     var channelsMax = 0
     /// The client understands a basic.cancel of the broker.
@@ -15,7 +20,7 @@ struct ClientTerms: Sendable {
     var takesBlocks = false
 }
 
-/// What the virtual host hands a session.
+/// What the host hands a session.
 struct ClientOutput: Sendable {
     enum End: Sendable {
         /// The client has closed the connection, and `pieces` end with the response.
@@ -31,37 +36,81 @@ struct ClientOutput: Sendable {
 }
 
 final class AmqpClient {
-    /// Unsent bytes at which consumers get nothing more.
+    /// Unsent bytes at which leaders get no more credit.
     private static let deliveredMax = 1 << 20
-    /// Unsent bytes at which commands wait. Deliveries alone never reach it, so that a client which writes before it reads goes on.
-    private static let unsentMax = deliveredMax + CommandAssembler.bodyMax + (2 << 20)
+    /// Unsent bytes at which commands wait. Deliveries alone hardly reach it, so that a client which writes before it reads goes on.
+    private static let unsentMax = 2 * CommandAssembler.bodyMax + (8 << 20)
+    /// Leaders get credit in steps of this size.
+    private static let creditStep = 256 << 10
     /// Shorter frames are copied together, since each piece costs some 150 bytes of its own.
-    private static let pieceMin = 1024
+    private static let pieceMin = 4096
+    private static let allowedMax = 1000
+
+    private struct Permission: Hashable {
+        let kind: Rights.Kind
+        let subject: Destination
+    }
 
     let id: UInt64
     let terms: ClientTerms
-    unowned let host: VirtualHost
-    var exclusiveQueues: Set<Name> = []
-    /// How often it has got room for deliveries again. Channels take turns in being first, or one could use up all of it.
-    private var refillCount = 0
+    let host: AmqpHost
+    let virtualHost: VirtualHost
+    var exclusiveQueues: [Uuid] = []
     private let hand: (ClientOutput) -> Void
     private var channels: [UInt16: AmqpChannel] = [:]
     /// Commands that wait for memory, or for the client to read. The session bounds their bytes.
     private var backlog: ArraySlice<Command> = []
     private var output: ClientOutput?
+    /// Channels with confirms to send.
+    private var confirming: [AmqpChannel] = []
     /// Bytes for the client that the session has not reported as sent.
     private var unsentCount = 0
+    /// The weight of deliveries for which each leader has got no credit back.
+    private var owed: [NodeId: Int] = [:]
+    /// What the rights of the user allow, as of a revision of them.
+    private var allowed: (revision: Int, permissions: Set<Permission>) = (0, [])
     private var isBlocked = false
     private var isPostponed = false
+    /// The client has closed the connection, and waits for the response.
+    private var isClosing = false
     private var hasEnded = false
 
     /// `hand` brings output to the session.
-    init(id: UInt64, _ terms: ClientTerms, _ host: VirtualHost, hand: @escaping (ClientOutput) -> Void) {
-        (self.id, self.terms, self.host, self.hand) = (id, terms, host, hand)
+    init(id: UInt64, _ terms: ClientTerms, _ host: AmqpHost, hand: @escaping (ClientOutput) -> Void) {
+        (self.id, self.terms, self.host, self.hand, virtualHost) = (id, terms, host, hand, host.table.host(terms.virtualHost))
     }
 
-    var takesDeliveries: Bool { unsentCount < AmqpClient.deliveredMax && !hasEnded }
     var takesReplies: Bool { unsentCount < AmqpClient.unsentMax }
+    private var sortedChannels: [AmqpChannel] { channels.values.sorted { $0.number < $1.number } }
+
+    func owns(_ queue: QueueDefinition) -> Bool { queue.home?.node == host.nodeId && queue.home?.owner == id }
+
+    /// Whether the client still takes frames of the channel.
+    func has(_ channel: AmqpChannel) -> Bool { channels[channel.number] === channel && (channel.isOpen || channel.isWaiting || isClosing) }
+
+    // MARK: Rights
+
+    func require(_ kind: Rights.Kind, _ subject: Destination) throws(AmqpError) {
+        guard let rights = virtualHost.rights[terms.user] else { return terms.isTrusted ? () : try refuse(kind, subject) }
+        if allowed.revision != virtualHost.rightsRevision || allowed.permissions.count > AmqpClient.allowedMax {
+            allowed = (virtualHost.rightsRevision, [])
+        }
+        guard !allowed.permissions.contains(Permission(kind: kind, subject: subject)) else { return }
+        guard rights.allows(kind, subject.nameForRights) else { return try refuse(kind, subject) }
+        allowed.permissions.insert(Permission(kind: kind, subject: subject))
+    }
+
+    private func refuse(_ kind: Rights.Kind, _ subject: Destination) throws(AmqpError) {
+        let title = if case .queue = subject { Title.queue } else { Title.exchange }
+        throw AmqpError(
+            .accessRefused, "\(kind) access to \(title(subject.nameForRights, virtualHost.name)) refused for user '\(terms.user)'")
+    }
+
+    /// Ends the connection if its virtual host is gone, or all rights of its user there.
+    func checkAdmission() {
+        guard let error = Accounts(host.context.replicas).admissionError(terms) else { return }
+        end(.failed(AmqpError(.connectionForced, error.explanation)))
+    }
 
     // MARK: From the session
 
@@ -71,47 +120,71 @@ final class AmqpClient {
     }
 
     func countSent(_ count: Int) {
-        let wasFull = !takesDeliveries
         unsentCount -= count
-        // Commands first: deliveries must not keep a cancel waiting.
         work()
-        guard wasFull else { return }
-        refillCount += 1
-        for number in channels.keys.sorted().rotated(by: refillCount) { channels[number]?.dispatch() }
+        giveCredit(from: AmqpClient.creditStep)
     }
 
     /// The connection ends: its channels give back what they hold, and its exclusive queues go.
     func end(_ reason: ClientOutput.End? = nil) {
         guard !hasEnded else { return }
         (hasEnded, backlog) = (true, [])
-        for (_, channel) in channels.sorted(by: { $0.key < $1.key }) { remove(channel) }
-        for name in exclusiveQueues { if let queue = host.queues[name] { host.delete(queue) } }
+        for channel in sortedChannels { remove(channel) }
+        discardQueues {}
+        giveCredit(from: 1)
         host.remove(self)
         if let reason { change { $0.end = reason } }
+    }
+
+    private func discardQueues(then: @escaping () -> Void) {
+        host.writer.discard(exchange(&exclusiveQueues, with: []).compactMap { host.table.queues[$0] }, then: then)
+    }
+
+    /// Responds when others see all that the client has done.
+    private func close(_ method: ClientMethod) {
+        isClosing = true
+        var remaining = channels.count + 1
+        let finish = { [self] in
+            remaining -= 1
+            guard remaining == 0 else { return }
+            discardQueues { [self] in
+                guard !hasEnded else { return }
+                for channel in exchange(&confirming, with: []) { channel.sendConfirms() }
+                end(.closed)
+                send(Frame.method(method.responseId, on: 0))
+            }
+        }
+        for channel in sortedChannels { channel.end(then: finish) }
+        finish()
     }
 
     // MARK: Commands
 
     private func work() {
-        let lastStep = host.routingSteps + VirtualHost.stepsPerTurn
-        while !isBlocked, !isPostponed, unsentCount < AmqpClient.unsentMax, let command = backlog.first {
-            guard host.routingSteps < lastStep else {
-                isPostponed = true
-                return host.postpone(self)
+        let lastStep = host.routingSteps + AmqpHost.stepsPerTurn
+        while !isBlocked, !isPostponed, !isClosing, unsentCount < AmqpClient.unsentMax, let command = backlog.first {
+            guard host.routingSteps < lastStep else { return postpone() }
+            if case .close = command.method.kind, channels.values.contains(where: \.isWaiting) { return }
+            if let channel = channels[command.channel], channel.isWaiting {
+                channel.backlog.append(backlog.removeFirst())
+                continue
             }
-            if command.content != nil, host.messageMemory.isExceeded { return block() }
+            if command.content != nil, let alarm = host.alarm { return block(alarm) }
             backlog.removeFirst()
-            change { $0.handledCount += command.byteCount }
             do throws(AmqpError) {
-                try handle(command)
+                if try handle(command) { countHandled(command.byteCount) }
             } catch {
-                let error = error.at(command.method.id)
-                guard !error.isHard, let channel = channels[command.channel] else { return end(.failed(error)) }
-                channel.fail(error)
+                countHandled(command.byteCount)
+                fail(channels[command.channel], error.at(command.method.id))
             }
-            host.routeDeadLetters()
         }
         if backlog.isEmpty { backlog = [] }
+    }
+
+    private func postpone() {
+        guard !isPostponed else { return }
+        isPostponed = true
+        host.postpone(self)
     }
 
     /// Others have had their turn.
@@ -120,23 +193,29 @@ final class AmqpClient {
         work()
     }
 
-    private func handle(_ command: Command) throws(AmqpError) {
+    /// A channel waits no more. `commands` have waited with it.
+    func resume(_ commands: [Command]) {
+        guard !hasEnded else { return }
+        backlog.insert(contentsOf: commands, at: backlog.startIndex)
+        if !backlog.isEmpty { postpone() }
+    }
+
+    func countHandled(_ byteCount: Int) { change { $0.handledCount += byteCount } }
+
+    /// Returns whether the command is done with its memory.
+    private func handle(_ command: Command) throws(AmqpError) -> Bool {
         let (number, method) = (command.channel, command.method)
         switch (method.kind, number) {
-        case (.close, 0):
-            end(.closed)
-            send(Frame.method(method.responseId, on: 0))
+        case (.close, 0): close(method)
         case (.updateSecret, 0): send(Frame.method(method.responseId, on: 0))
         case (_, 0): throw AmqpError(.channelError, "unexpected method in connection state running")
         case (.openChannel, _): try open(number)
         default:
-            guard let channel = channels[number] else {
-                // Both sides may have closed the channel at one time.
-                if case .closeChannelOk = method.kind { return }
-                throw AmqpError(.channelError, "expected 'channel.open'")
-            }
-            try channel.handle(command)
+            if let channel = channels[number] { return try channel.handle(command) }
+            // Both sides may have closed the channel at one time.
+            guard case .closeChannelOk = method.kind else { throw AmqpError(.channelError, "expected 'channel.open'") }
         }
+        return true
     }
 
     private func open(_ number: UInt16) throws(AmqpError) {
@@ -146,28 +225,53 @@ final class AmqpClient {
                 .notAllowed,
                 "number of channels opened (\(channels.count)) has reached the negotiated channel_max (\(terms.channelsMax))")
         }
-        try host.definitionMemory.take(AmqpChannel.weight)
+        try host.requireRoom(AmqpChannel.weight)
+        host.definitionMemory.used += AmqpChannel.weight
         channels[number] = AmqpChannel(number, self)
         send(Frame.method(MethodId(20, 11), on: number) { $0.write(long: []) })
     }
 
+    /// Closes the channel for a soft error, and the connection for any other.
+    func fail(_ channel: AmqpChannel?, _ error: AmqpError) {
+        guard !error.isHard, let channel else { return end(.failed(error)) }
+        channel.sendConfirms()
+        channel.release()
+        send(Frame.close(error, on: channel.number))
+    }
+
     /// The number of the channel is free again.
     func remove(_ channel: AmqpChannel) {
+        guard channels[channel.number] === channel else { return }
+        channel.sendConfirms()
         channels[channel.number] = nil
         host.definitionMemory.used -= AmqpChannel.weight
         channel.release()
     }
 
-    // MARK: Memory
+    // MARK: Room
 
-    private func block() {
+    /// A leader has sent a delivery.
+    func owe(_ weight: Int, to leader: NodeId) {
+        owed[leader, default: 0] += weight
+        if owed[leader, default: 0] >= AmqpClient.creditStep { change { _ in } }
+    }
+
+    private func giveCredit(from least: Int) {
+        guard unsentCount < AmqpClient.deliveredMax || hasEnded else { return }
+        for (leader, count) in owed.filter({ $0.value >= least }).sorted(by: { $0.key < $1.key }) {
+            owed[leader] = nil
+            host.mailroom.send(.credit(client: id, byteCount: count), to: leader)
+        }
+    }
+
+    private func block(_ reason: Name) {
         isBlocked = true
         change { _ in }
         // Their commits would wait behind this publish, and that for the memory which they hold.
-        for (_, channel) in channels.sorted(by: { $0.key < $1.key }) where !channel.uncommittedMessages.isEmpty {
-            channel.fail(AmqpChannel.noRoomForTransaction.at(MethodId(60, 40)))
+        for channel in sortedChannels where !channel.uncommittedMessages.isEmpty && host.messageMemory.isExceeded {
+            fail(channel, AmqpChannel.noRoomForTransaction.at(MethodId(60, 40)))
         }
-        if terms.takesBlocks { send(Frame.method(MethodId(10, 60), on: 0) { $0.write(name: "low on memory") }) }
+        if terms.takesBlocks { send(Frame.method(MethodId(10, 60), on: 0) { $0.write(name: reason) }) }
         host.block(self)
     }
 
@@ -194,7 +298,14 @@ final class AmqpClient {
         output = changed
     }
 
+    func confirmSoon(_ channel: AmqpChannel) {
+        confirming.append(channel)
+        change { _ in }
+    }
+
     func flush() {
+        for channel in exchange(&confirming, with: []) { channel.sendConfirms() }
+        giveCredit(from: AmqpClient.creditStep)
         guard var due = output.take() else { return }
         (due.isBlocked, due.pieces) = (isBlocked, AmqpClient.joined(due.pieces))
         hand(due)
@@ -214,6 +325,15 @@ final class AmqpClient {
             joined.append(.bytes(writer.finishSlice()))
         }
         return joined
+    }
+}
+
+extension Destination {
+    fileprivate var nameForRights: Name {
+        switch self {
+        case .exchange(""): "amq.default"
+        case .exchange(let name), .queue(let name): name
+        }
     }
 }
 

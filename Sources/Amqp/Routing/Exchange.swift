@@ -1,5 +1,8 @@
 // An exchange with its bindings: which destinations get a message, by its keys or its headers.
 
+import Basics
+import ClusterImage
+
 /// The same binding again is one.
 struct Binding: Hashable {
     let source: Name
@@ -19,15 +22,18 @@ struct Binding: Hashable {
 final class Exchange {
     enum Kind: String {
         case direct, fanout, topic, headers
+        case consistentHash = "x-consistent-hash"
     }
 
     /// Words and arguments in those bindings of one exchange that each message is compared with: by headers, or with `*` or `#`.
     static let comparedMax = 50_000
 
+    /// Zero for those that are always there. A later exchange of the same name has another.
+    let id: Uuid
     let declaration: ExchangeDeclaration
     let kind: Kind
     /// Gets what this exchange routes nowhere.
-    let alternate: Name?
+    var alternate: Name?
     /// Bindings for equal keys. Those of a fanout exchange are under the empty key.
     private var byKey: [Name: Set<Binding>] = [:]
     private var compared: [Binding: Filter] = [:]
@@ -37,44 +43,49 @@ final class Exchange {
     private enum Filter {
         case topic(TopicPattern)
         case headers(HeaderFilter)
+        case share(HashShare)
     }
 
-    init(_ declaration: ExchangeDeclaration) throws(AmqpError) {
+    init(_ declaration: ExchangeDeclaration, id: Uuid = .zero) throws(AmqpError) {
         guard let kind = Kind(rawValue: declaration.type.description) else {
             throw AmqpError(.preconditionFailed, "unknown exchange type '\(declaration.type)'")
         }
-        (self.declaration, self.kind, alternate) = (declaration, kind, declaration.arguments["alternate-exchange"]?.name)
+        (self.id, self.declaration, self.kind, alternate) = (id, declaration, kind, declaration.arguments["alternate-exchange"]?.name)
         if let given = declaration.arguments["alternate-exchange"], alternate == nil {
             throw AmqpError(
                 .preconditionFailed,
-                "invalid arg 'alternate-exchange' for \(Resource.exchange(declaration.name)): expected a name, got \(given.typeName)"
+                "invalid arg 'alternate-exchange' for \(Title.exchange(declaration.name, in: declaration.host)): expected a name, got \(given.typeName)"
             )
         }
     }
 
     var name: Name { declaration.name }
+    var title: String { Title.exchange(name, in: declaration.host) }
+    var key: String { DefinitionKey(.exchange, declaration.host, name).text }
     var weight: Int { 1024 + declaration.arguments.weight }
     var isBound: Bool { !byKey.isEmpty || !compared.isEmpty }
     var bindings: [Binding] { byKey.values.flatMap(\.self) + compared.keys }
 
     func has(_ binding: Binding) -> Bool { compared[binding] != nil || byKey[indexKey(binding)]?.contains(binding) ?? false }
 
+    /// Nil for a binding that is found by its key.
+    private func filter(_ binding: Binding) throws(AmqpError) -> Filter? {
+        switch kind {
+        case .direct, .fanout: nil
+        case .topic: TopicPattern(binding.key).map { .topic($0) }
+        case .headers: .headers(try HeaderFilter(binding.arguments))
+        case .consistentHash: .share(try HashShare(binding))
+        }
+    }
+
+    /// Throws if the exchange cannot have the binding.
+    func check(_ binding: Binding) throws(AmqpError) {
+        guard try filter(binding) != nil, comparedSize + binding.size > Exchange.comparedMax else { return }
+        throw AmqpError(.preconditionFailed, "the patterns and headers in the bindings of \(title) may have \(Exchange.comparedMax) words")
+    }
+
     func add(_ binding: Binding) throws(AmqpError) {
-        let filter: Filter? =
-            switch kind {
-            case .direct, .fanout: nil
-            case .topic: TopicPattern(binding.key).map { .topic($0) }
-            case .headers: .headers(try HeaderFilter(binding.arguments))
-            }
-        guard let filter else {
-            byKey[indexKey(binding), default: []].insert(binding)
-            return
-        }
-        guard comparedSize + binding.size <= Exchange.comparedMax else {
-            throw AmqpError(
-                .preconditionFailed,
-                "the patterns and headers in the bindings of \(Resource.exchange(name)) may have \(Exchange.comparedMax) words")
-        }
+        guard let filter = try filter(binding) else { return _ = byKey[indexKey(binding), default: []].insert(binding) }
         if compared.updateValue(filter, forKey: binding) == nil { comparedSize += binding.size }
     }
 
@@ -87,26 +98,33 @@ final class Exchange {
 
     private func indexKey(_ binding: Binding) -> Name { kind == .fanout ? "" : binding.key }
 
+    /// What a message is sent to one destination by.
+    private func hashed(_ key: Name, _ properties: Properties) -> [UInt8] {
+        if let header = declaration.arguments["hash-header"]?.name { return Array((properties.headers?[header]?.shown ?? "").utf8) }
+        let known: [Name: Properties.Key] = ["message_id": .messageId, "correlation_id": .correlationId, "timestamp": .timestamp]
+        return declaration.arguments["hash-property"]?.name.flatMap { known[$0] }.map { properties[$0]?.bytes ?? [] } ?? key.bytes
+    }
+
     /// The destinations of a message, in any order and perhaps several times.
-    func destinations(_ keys: [Name], _ headers: FieldTable?) -> [Destination] {
+    func destinations(_ keys: [Name], _ properties: Properties) -> [Destination] {
+        guard kind != .consistentHash else {
+            let digest = lastingDigest(hashed(keys[0], properties))
+            let ranks = compared.lazy.compactMap { if case .share(let share) = $1 { ($0.destination, share.rank(digest)) } else { nil } }
+            return ranks.min { $0.1 < $1.1 }.map { [$0.0] } ?? []
+        }
         var found = (kind == .fanout ? [""] : keys).flatMap { byKey[$0]?.map(\.destination) ?? [] }
         guard !compared.isEmpty else { return found }
         let words = keys.map(TopicPattern.words)
-        let fields = kind == .headers ? Dictionary((headers?.fields ?? []).map { ($0.name, $0.value) }) { first, _ in first } : [:]
+        let fields = kind == .headers ? Dictionary((properties.headers?.fields ?? []).map { ($0.name, $0.value) }) { first, _ in first } : [:]
         for (binding, filter) in compared {
             let matches =
                 switch filter {
                 case .topic(let pattern): words.contains(where: pattern.matches)
                 case .headers(let filter): filter.matches(fields)
+                case .share: false
                 }
             if matches { found.append(binding.destination) }
         }
         return found
     }
-}
-
-/// A queue or an exchange as the texts of errors name it.
-enum Resource {
-    static func queue(_ name: Name) -> String { "queue '\(name)' in vhost '/'" }
-    static func exchange(_ name: Name) -> String { "exchange '\(name)' in vhost '/'" }
 }

@@ -1,4 +1,6 @@
-// What the bindings of topic exchanges and of headers exchanges ask of a message.
+// What the bindings of exchanges by topic, by headers and by hash ask of a message.
+
+import ClusterImage
 
 /// Words between dots: `*` stands for one word, `#` for none or more.
 package struct TopicPattern {
@@ -61,5 +63,33 @@ struct HeaderFilter {
             headers[field.name].map { field.value == .void || field.value.isEquivalent(to: $0) } ?? false
         }
         return needsAll ? wanted.allSatisfy(has) : wanted.contains(where: has)
+    }
+}
+
+/// The share that a binding has of the messages of an exchange by hash. Its key is its weight. A message goes to the binding of the lowest rank,
+/// so that one more binding takes messages from the others, and moves none between them.
+struct HashShare {
+    private let weight: Double
+    private let name: [UInt8]
+
+    init(_ binding: Binding) throws(AmqpError) {
+        guard let weight = Int(binding.key.description) else {
+            throw AmqpError(.preconditionFailed, "The binding key must be an integer: <<\"\(binding.key)\">>")
+        }
+        guard weight > 0 else { throw AmqpError(.preconditionFailed, "The binding key must be greater than 0") }
+        self.weight = Double(weight)
+        name =
+            switch binding.destination {
+            case .queue(let name): name.bytes
+            case .exchange(let name): [0] + name.bytes
+            }
+    }
+
+    /// A number with an exponential distribution whose rate is the weight. Only basic operations make it, so that all machines agree.
+    func rank(_ digest: UInt64) -> Double {
+        let uniform = Double(lastingDigest(name, seed: digest) >> 12 + 1) / Double(1 << 52)
+        let ratio = (2 - uniform.significand) / (2 + uniform.significand)
+        let series = 2 * ratio * (1 + ratio * ratio * (1.0 / 3 + ratio * ratio * (1.0 / 5 + ratio * ratio / 7)))
+        return (series - Double(uniform.exponent + 1) * 0.693_147_180_559_945) / weight
     }
 }

@@ -3,6 +3,7 @@
 package import Bytes
 
 struct ExchangeDeclaration: Sendable {
+    var host: Name = "/"
     var name: Name
     var type: Name
     var isPassive = false
@@ -13,6 +14,7 @@ struct ExchangeDeclaration: Sendable {
 }
 
 struct QueueDeclaration: Sendable {
+    var host: Name = "/"
     var name: Name
     var isPassive: Bool
     var isDurable: Bool

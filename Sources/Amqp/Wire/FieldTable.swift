@@ -8,6 +8,7 @@ package struct Name: Hashable, Sendable, ExpressibleByStringLiteral, CustomStrin
     package let bytes: [UInt8]
 
     package init(_ bytes: some Sequence<UInt8>) { self.bytes = Array(bytes.prefix(255)) }
+    init(_ slice: ByteSlice) { bytes = slice.prefix(255).array }
     package init(stringLiteral text: String) { self.init(text.utf8) }
 
     package var description: String { String(decoding: bytes, as: UTF8.self) }
@@ -35,6 +36,9 @@ package enum FieldValue: Hashable, Sendable {
     }
 
     var number: Int? { if case .integer(let number, _) = self { Int(number) } else { nil } }
+    var isTrue: Bool { self == .bool(true) }
+    var table: FieldTable? { if case .table(let table) = self { table } else { nil } }
+    var string: String? { if case .text(let bytes) = self { String(decoding: bytes, as: UTF8.self) } else { nil } }
     /// A text that is short enough for a name.
     var name: Name? { if case .text(let bytes) = self, bytes.count <= 255 { Name(bytes) } else { nil } }
 
@@ -112,7 +116,7 @@ package struct FieldReader {
     /// Tables and arrays within each other.
     private static let depthMax = 32
 
-    private var rest: ByteSlice
+    private(set) var rest: ByteSlice
     private let depth: Int
 
     package init(_ bytes: ByteSlice, depth: Int = 0) { (rest, self.depth) = (bytes, depth) }
@@ -129,7 +133,7 @@ package struct FieldReader {
         try slice(MemoryLayout<Value>.size).load(Value.self, at: 0)
     }
 
-    mutating func name() throws(AmqpError) -> Name { Name(try slice(Int(try integer(UInt8.self))).array) }
+    mutating func name() throws(AmqpError) -> Name { Name(try slice(Int(try integer(UInt8.self)))) }
 
     mutating func longText() throws(AmqpError) -> ByteSlice { try slice(Int(try integer(UInt32.self))) }
 

@@ -2,7 +2,7 @@
 
 package import Bytes
 
-package struct Properties: Hashable, Sendable {
+package struct Properties: Equatable, Sendable {
     /// In the order of their flags, the highest bit first.
     enum Key: Int, CaseIterable {
         case contentType, contentEncoding, headers, deliveryMode, priority, correlationId, replyTo, expiration, messageId, timestamp
@@ -11,16 +11,26 @@ package struct Properties: Hashable, Sendable {
         fileprivate var flag: UInt16 { 1 << (15 - rawValue) }
     }
 
-    var headers: FieldTable?
+    var headers: FieldTable? {
+        didSet { unchanged = nil }
+    }
+    /// The bytes that were read, until something is set.
+    private var unchanged: ByteSlice?
     /// All others: the bytes of a text or of a number.
-    private var values: [Key: Name] = [:]
+    private var values: [(key: Key, value: Name)] = []
 
     subscript(key: Key) -> Name? {
-        get { values[key] }
-        set { values[key] = newValue }
+        get { values.first { $0.key == key }?.value }
+        set {
+            unchanged = nil
+            values.removeAll { $0.key == key }
+            if let newValue { values.append((key, newValue)) }
+        }
     }
 
-    var priority: Int? { values[.priority].map { Int($0.bytes[0]) } }
+    var priority: Int? { self[.priority].map { Int($0.bytes[0]) } }
+
+    init() {}
 
     /// Reads the flags and what follows them in a content header.
     package init(_ bytes: ByteSlice) throws(AmqpError) {
@@ -29,20 +39,26 @@ package struct Properties: Hashable, Sendable {
         for key in Key.allCases where flags & key.flag != 0 {
             switch key {
             case .headers: headers = try reader.table()
-            case .deliveryMode, .priority: values[key] = Name(try reader.slice(1).array)
-            case .timestamp: values[key] = Name(try reader.slice(8).array)
-            default: values[key] = try reader.name()
+            case .deliveryMode, .priority: values.append((key, Name(try reader.slice(1))))
+            case .timestamp: values.append((key, Name(try reader.slice(8))))
+            default: values.append((key, try reader.name()))
             }
         }
         guard reader.isAtEnd else { throw AmqpError(.frameError, "a content header has bytes behind its properties") }
+        unchanged = ByteSlice(bytes.array)
+    }
+
+    package static func == (left: Properties, right: Properties) -> Bool {
+        left.headers == right.headers && Key.allCases.allSatisfy { left[$0] == right[$0] }
     }
 
     package var encoded: ByteSlice {
+        if let unchanged { return unchanged }
         var writer = ByteWriter(capacity: 64)
-        writer.writeInteger(values.keys.reduce(headers == nil ? 0 : Key.headers.flag) { $0 | $1.flag })
+        writer.writeInteger(values.reduce(headers == nil ? 0 : Key.headers.flag) { $0 | $1.key.flag })
         for key in Key.allCases {
             if key == .headers, let headers { writer.write(table: headers) }
-            guard let value = values[key] else { continue }
+            guard let value = self[key] else { continue }
             if key == .deliveryMode || key == .priority || key == .timestamp {
                 writer.write(value.bytes)
             } else {

@@ -99,7 +99,7 @@ final class ListenerNetworks: ListenerSecurity {
         _ environment: Environment, _ node: NodeConfiguration, _ listener: String, _ changes: [String: String]
     ) throws(SecurityError) -> Contexts {
         let settings = try TlsSettings(node, listener, changes, environment.fileSystem)
-        let listens = node.listeners.contains { $0.name == listener }
+        let listens = (node.listeners + node.amqpListeners).contains { $0.name == listener }
         return Contexts(
             server: listens ? try TlsContext(settings, isServer: true) : nil, client: try TlsContext(settings, isServer: false))
     }

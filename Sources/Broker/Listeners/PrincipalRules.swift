@@ -5,6 +5,7 @@
 //
 // `DEFAULT` takes the name as it is. L or U at the end of a rule converts the result to lower or upper case.
 
+import Patterns
 package import Security
 
 package struct PrincipalRules: Sendable {
@@ -38,7 +39,7 @@ package struct PrincipalRules: Sendable {
                 guard let pattern = PrincipalRules.takePart(&rest), let replacement = PrincipalRules.takePart(&rest) else {
                     throw SecurityError("'\(start)' lacks a /; expected RULE:PATTERN/REPLACEMENT/, and \\/ for a / in them")
                 }
-                let compiled = try JavaPattern(pattern)
+                let compiled = try PrincipalRules.checked { () throws(NamePatternProblem) in try JavaPattern(pattern) }
                 let parts = try PrincipalRules.parts(replacement, groupCount: compiled.groupCount)
                 let letterCase: LetterCase = rest.first == "L" ? .lower : rest.first == "U" ? .upper : .unchanged
                 if letterCase != .unchanged { rest = rest.dropFirst() }
@@ -107,11 +108,19 @@ package struct PrincipalRules: Sendable {
         let bytes = Array(name.utf8)
         for rule in rules {
             guard case .pattern(let pattern, let parts, let letterCase) = rule else { return name }
-            guard try pattern.match(bytes, isWhole: true) != nil else { continue }
+            guard try PrincipalRules.checked({ () throws(NamePatternProblem) in try pattern.match(bytes, isWhole: true) }) != nil else { continue }
             let user = String(decoding: try PrincipalRules.replaced(bytes, pattern, parts), as: UTF8.self)
             return letterCase == .lower ? user.lowercased() : letterCase == .upper ? user.uppercased() : user
         }
         throw SecurityError("no rule of ssl.principal.mapping.rules is for the certificate of \(name)")
+    }
+
+    private static func checked<Value>(_ body: () throws(NamePatternProblem) -> Value) throws(SecurityError) -> Value {
+        do {
+            return try body()
+        } catch {
+            throw SecurityError(error.reason)
+        }
     }
 
     /// Replaces every match, as Java does. An expression that also matches the empty text, such as `.*`, matches a second time at
@@ -119,7 +128,7 @@ package struct PrincipalRules: Sendable {
     private static func replaced(_ name: [UInt8], _ pattern: JavaPattern, _ parts: [Part]) throws(SecurityError) -> [UInt8] {
         var result: [UInt8] = []
         var (done, start) = (0, 0)
-        while start <= name.count, let groups = try pattern.match(name, from: start), let match = groups[0] {
+        while start <= name.count, let groups = try checked({ () throws(NamePatternProblem) in try pattern.match(name, from: start) }), let match = groups[0] {
             result += name[done..<match.lowerBound]
             for part in parts {
                 switch part {

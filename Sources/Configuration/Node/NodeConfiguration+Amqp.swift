@@ -3,17 +3,21 @@
 extension NodeConfiguration {
     private static let amqpListenersKey = "martlet.amqp.listeners"
     package static let amqpQueueBytesKey = "martlet.amqp.queues.max.bytes"
+    /// The name of the listeners with TLS.
+    static let secureAmqpName = "AMQPS"
 
     /// A controller that is no broker has none.
     package var amqpListeners: [Listener] { isBroker ? list(NodeConfiguration.amqpListenersKey).compactMap(Listener.init) : [] }
 
+    /// Whether somebody has asked for them. Else the node starts without one whose port is taken.
+    package var needsAmqpListeners: Bool { origin(of: NodeConfiguration.amqpListenersKey) != .defaultValue }
+
     func checkAmqpListeners() -> ConfigurationProblem? {
-        guard let wrong = list(NodeConfiguration.amqpListenersKey).first(where: { Listener($0)?.name != "AMQP" }) else {
-            return nil
+        let names = ["AMQP", NodeConfiguration.secureAmqpName]
+        return list(NodeConfiguration.amqpListenersKey).first { !names.contains(Listener($0)?.name ?? "") }.map {
+            ConfigurationProblem(
+                key: NodeConfiguration.amqpListenersKey,
+                reason: "'\($0)' is not AMQP://HOST:PORT or AMQPS://HOST:PORT, such as AMQP://127.0.0.1:5672")
         }
-        let tls = Listener(wrong)?.name == "AMQPS" ? "Martlet has no TLS for AMQP: " : ""
-        return ConfigurationProblem(
-            key: NodeConfiguration.amqpListenersKey,
-            reason: "\(tls)'\(wrong)' is not AMQP://HOST:PORT, such as AMQP://127.0.0.1:5672")
     }
 }

@@ -64,6 +64,8 @@ extension NodeConfiguration {
         problems += misnamedListenerKeys(protocols)
         let used = Set(listeners.map(\.name) + controllerListenerNames).sorted()
         encryptedListeners = used.filter { protocols[$0]?.hasSuffix("SSL") ?? false }
+        let secureAmqp = NodeConfiguration.secureAmqpName
+        if amqpListeners.contains(where: { $0.name == secureAmqp }) { encryptedListeners.append(secureAmqp) }
         saslListeners = used.filter { protocols[$0]?.hasPrefix("SASL") ?? false }
         if let wanted = configured["ssl.client.auth"], wanted.value != "none",
             let listener = saslListeners.first(where: { encryptedListeners.contains($0) && clientCertificates(for: $0) == nil })

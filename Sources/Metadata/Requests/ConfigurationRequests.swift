@@ -2,6 +2,8 @@
 // result.
 
 import Authorization
+import Basics
+import ClusterImage
 import Controller
 package import WireProtocol
 
@@ -61,7 +63,21 @@ extension IncrementalAlterConfigsRequest: ControllerRequest {
     }
 
     package func decide(on driver: MetadataDriver, completion: @escaping (Result<Response, MetadataFailure>) -> Void) {
+        if resources.count == 1, resources[0].resourceType == DescribeConfigsRequest.amqpType, !validateOnly {
+            return changeDefinitions(on: driver, completion)
+        }
         driver.decide({ $0.alterConfigurations(changes, validateOnly: validateOnly) }) { completion($0.map(Self.response)) }
+    }
+
+    private func changeDefinitions(on driver: MetadataDriver, _ completion: @escaping (Result<Response, MetadataFailure>) -> Void) {
+        driver.decide({ $0.changeDefinitions(changes[0], limits: driver.replicaLimits) }) { result in
+            completion(
+                result.map {
+                    var response = Self.response([$0])
+                    response.metadataEnd = driver.publishedImage.endOffset.rawValue
+                    return response
+                })
+        }
     }
 
     private static func response(_ results: [ResourceResult]) -> Response {

@@ -76,7 +76,7 @@ package func secretBytes(_ count: Int) -> [UInt8] {
 }
 
 /// Compares in a time that does not depend on the first difference.
-func areEqual(_ left: [UInt8], _ right: [UInt8]) -> Bool {
+package func areEqual(_ left: [UInt8], _ right: [UInt8]) -> Bool {
     guard left.count == right.count else { return false }
     return zip(left, right).reduce(0) { $0 | ($1.0 ^ $1.1) } == 0
 }

@@ -13,12 +13,20 @@ struct Handshake {
     ]
 
     private enum Awaited {
-        case login, limits, virtualHost, nothing
+        case login, verdict, limits, virtualHost, nothing
+    }
+
+    /// What the session does after a method.
+    enum Step {
+        case send(ByteSlice)
+        /// Finds out whether the client is who it says, and calls `logIn`. Nil for a mechanism or a response that is not understood.
+        case check(Accounts.Claim?)
+        case nothing
     }
 
     private var awaited = Awaited.login
-    /// Why guest may not log in on this connection; nil if it may.
-    private let guestRejection: String?
+    private let accounts: Accounts
+    private var mechanism: Name = ""
     private(set) var terms = ClientTerms(frameMax: Handshake.frameMin)
     private(set) var heartbeat = Duration.zero
     private(set) var software: ClientSoftware?
@@ -27,12 +35,12 @@ struct Handshake {
     /// What only the log says of a refused login.
     private(set) var loginProblem: String?
 
-    init(guestRejection: String?) { self.guestRejection = guestRejection }
+    init(_ accounts: Accounts) { self.accounts = accounts }
 
     var isComplete: Bool { awaited == .nothing }
 
     /// The response to the protocol header.
-    static func start(cluster: String) -> ByteSlice {
+    static func start(cluster: String, hasCertificate: Bool) -> ByteSlice {
         Frame.method(MethodId(10, 10), on: 0) {
             $0.write([0, 9])
             $0.write(table: [
@@ -40,22 +48,17 @@ struct Handshake {
                 "cluster_name": .text(cluster),
                 "capabilities": .table(FieldTable(capabilities.map { FieldTable.Field(name: $0, value: .bool(true)) })),
             ])
-            $0.write(long: Array("PLAIN AMQPLAIN ANONYMOUS".utf8))
+            $0.write(long: Array(("PLAIN AMQPLAIN ANONYMOUS" + (hasCertificate ? " EXTERNAL" : "")).utf8))
             $0.write(long: Array("en_US".utf8))
         }
     }
 
-    /// Returns the response, if the method has one.
-    mutating func handle(_ command: Command) throws(AmqpError) -> ByteSlice? {
+    mutating func handle(_ command: Command) throws(AmqpError) -> Step {
         switch (awaited, command.method.kind, command.channel) {
         case (.login, .startOk(let properties, let mechanism, let response), 0):
-            try logIn(properties, mechanism, response)
-            (awaited, takesErrors) = (.limits, false)
-            return Frame.method(MethodId(10, 30), on: 0) {
-                $0.writeInteger(Handshake.offer.channels)
-                $0.writeInteger(Handshake.offer.frame)
-                $0.writeInteger(Handshake.offer.heartbeat)
-            }
+            read(properties)
+            (awaited, self.mechanism) = (.verdict, mechanism)
+            return .check(Handshake.claim(mechanism, response))
         case (.limits, .tuneOk(let channels, let frame, let seconds), 0):
             guard (1...Handshake.offer.channels).contains(channels),
                 (Handshake.frameMin...Int(Handshake.offer.frame)).contains(Int(frame))
@@ -67,16 +70,20 @@ struct Handshake {
             }
             (terms.channelsMax, terms.frameMax, heartbeat) = (Int(channels), Int(frame), .seconds(Int(seconds)))
             (awaited, takesErrors) = (.virtualHost, true)
-            return nil
+            return .nothing
         case (.virtualHost, .open(let name), 0):
-            guard name == "/" else { throw AmqpError(.notAllowed, "vhost \(name) not found").at(command.method.id) }
+            terms.virtualHost = name
+            if let error = accounts.admissionError(terms) {
+                loginProblem = "\(error.explanation); see martlet amqp vhost add, and martlet amqp rights set"
+                throw error.at(command.method.id)
+            }
             awaited = .nothing
-            return Frame.method(command.method.responseId, on: 0) { $0.write(name: "") }
+            return .send(Frame.method(command.method.responseId, on: 0) { $0.write(name: "") })
         default: throw AmqpError(.commandInvalid, "unexpected method before the connection is open").at(command.method.id)
         }
     }
 
-    private mutating func logIn(_ properties: FieldTable, _ mechanism: Name, _ response: [UInt8]) throws(AmqpError) {
+    private mutating func read(_ properties: FieldTable) {
         func has(_ capability: Name) -> Bool {
             if case .table(let table) = properties["capabilities"] { table[capability] == .bool(true) } else { false }
         }
@@ -84,26 +91,37 @@ struct Handshake {
         takesErrors = has("authentication_failure_close")
         let said = (["connection_name", "product", "version"] as [Name]).map { properties[$0]?.name?.description ?? "" }
         software = ClientSoftware(clientId: said[0], name: said[1], version: said[2])
-        let account = Handshake.account(mechanism, response)
-        loginProblem =
-            account?.user == "guest" && account?.password == "guest" ? guestRejection : "only guest with the password guest logs in"
-        guard loginProblem == nil else {
-            throw AmqpError(
-                .accessRefused, "Login was refused using authentication mechanism \(mechanism). For details see the broker logfile."
-            )
-        }
-        terms.user = "guest"
     }
 
-    private static func account(_ mechanism: Name, _ response: [UInt8]) -> (user: Name?, password: Name?)? {
+    /// Returns the response to a good login.
+    mutating func logIn(_ user: Name) -> ByteSlice {
+        (terms.user, terms.isTrusted, awaited, takesErrors) = (user, accounts.isTrusted(user), .limits, false)
+        return Frame.method(MethodId(10, 30), on: 0) {
+            $0.writeInteger(Handshake.offer.channels)
+            $0.writeInteger(Handshake.offer.frame)
+            $0.writeInteger(Handshake.offer.heartbeat)
+        }
+    }
+
+    mutating func refuse(_ reason: String) -> AmqpError {
+        loginProblem = reason
+        return AmqpError(
+            .accessRefused, "Login was refused using authentication mechanism \(mechanism). For details see the broker logfile.")
+    }
+
+    private static func claim(_ mechanism: Name, _ response: [UInt8]) -> Accounts.Claim? {
         switch mechanism {
         case "PLAIN":
             let parts = response.split(separator: 0, omittingEmptySubsequences: false)
-            return parts.count == 3 ? (Name(parts[1]), Name(parts[2])) : nil
+            return parts.count == 3 && parts[1].count <= 255 ? .password(user: Name(parts[1]), Array(parts[2])) : nil
         case "AMQPLAIN":
             var reader = FieldReader(ByteSlice(response))
-            return (try? reader.fields()).map { ($0["LOGIN"]?.name, $0["PASSWORD"]?.name) }
-        case "ANONYMOUS": return ("guest", "guest")
+            guard let fields = try? reader.fields(), let user = fields["LOGIN"]?.name, case .text(let password) = fields["PASSWORD"] else {
+                return nil
+            }
+            return .password(user: user, password)
+        case "ANONYMOUS": return .password(user: "guest", Array("guest".utf8))
+        case "EXTERNAL": return .certificate
         default: return nil
         }
     }

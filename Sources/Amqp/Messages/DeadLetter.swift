@@ -10,16 +10,15 @@ struct DeadLetter {
         case returns = "delivery_limit"
     }
 
-    let entry: QueuedMessage
+    let former: Message
     let queue: Name
     let reason: Reason
     let exchange: Name
     /// Nil for the keys that the message had.
     let key: Name?
 
-    /// The message to route, with its headers; nil if these have become so deep that they cannot be read.
-    func message(at time: Timestamp, _ memory: MemoryBudget) -> (Message, FieldTable)? {
-        let former = entry.message
+    /// The message to route, with its properties; nil if its headers have become so deep that they cannot be read.
+    func message(at time: Timestamp) -> (Message, Properties)? {
         guard var properties = try? Properties(former.properties) else { return nil }
         var headers = properties.headers ?? [:]
         var deaths = DeadLetter.deaths(headers)
@@ -42,7 +41,7 @@ struct DeadLetter {
         }
         if key != nil { headers["CC"] = nil }
         (properties.headers, properties[.expiration]) = (headers, nil)
-        return (Message(exchange: exchange, keys: key.map { [$0] } ?? former.keys, properties, body: former.body, memory), headers)
+        return (Message(exchange: exchange, keys: key.map { [$0] } ?? former.keys, properties, body: former.body), properties)
     }
 
     /// Whether a letter would come to a queue where it has died before, and no client has rejected it since.

@@ -1,20 +1,20 @@
 // A regular expression of Java, run by PCRE2. Both agree on what people write in rules for names; what they read differently is refused.
 
 import CPcre2
-import Security
 
 /// Any thread may use it.
 @safe
-final class JavaPattern: Sendable {
+package final class JavaPattern: Sendable {
     /// An expression that takes more steps matches nothing.
     private static let stepLimit: UInt32 = 1_000_000
 
     // Safety: the library only reads it after `init`.
     nonisolated(unsafe) private let code: OpaquePointer
-    let groupCount: Int
+    package let groupCount: Int
 
-    init(_ text: String) throws(SecurityError) {
-        try JavaPattern.requireSameMeaning(text)
+    /// Without `refusesSets` the expression means what PCRE2 reads, as in RabbitMQ.
+    package init(_ text: String, refusesSets: Bool = true) throws(NamePatternProblem) {
+        if refusesSets { try JavaPattern.requireSameMeaning(text) }
         let pattern = Array(text.utf8)
         var code: OpaquePointer?
         var problem: Int32 = 0
@@ -25,7 +25,7 @@ final class JavaPattern: Sendable {
                 pattern.baseAddress, pattern.count, PCRE2_UTF | PCRE2_NEVER_BACKSLASH_C, &problem, &position, nil)
         }
         guard let code = unsafe code else {
-            throw SecurityError("'\(text)' is no regular expression: \(JavaPattern.message(problem)) at character \(position + 1)")
+            throw NamePatternProblem(reason: "'\(text)' is no regular expression: \(JavaPattern.message(problem)) at character \(position + 1)")
         }
         var count: UInt32 = 0
         _ = unsafe pcre2_pattern_info_8(code, UInt32(clamping: PCRE2_INFO_CAPTURECOUNT), &count)
@@ -36,7 +36,7 @@ final class JavaPattern: Sendable {
     deinit { unsafe pcre2_code_free_8(code) }
 
     /// Java reads a class in a class, and `&&` between classes, as sets. PCRE2 takes them for characters.
-    private static func requireSameMeaning(_ text: String) throws(SecurityError) {
+    private static func requireSameMeaning(_ text: String) throws(NamePatternProblem) {
         var isInClass = false
         var before: Unicode.Scalar?
         var rest = text.unicodeScalars[...]
@@ -47,7 +47,7 @@ final class JavaPattern: Sendable {
                 continue
             }
             if isInClass, next == "[" || next == "&" && before == "&" {
-                throw SecurityError("'\(text)' combines classes of characters, which is not supported; write one class")
+                throw NamePatternProblem(reason: "'\(text)' combines classes of characters, which is not supported; write one class")
             }
             if next == "[" { isInClass = true }
             if next == "]" { isInClass = false }
@@ -57,10 +57,10 @@ final class JavaPattern: Sendable {
 
     /// Returns the first match in `text` from the byte at `start` on: its range, and that of each group. `isWhole` tells that it must
     /// begin there and reach to the end.
-    func match(_ text: [UInt8], from start: Int = 0, isWhole: Bool = false) throws(SecurityError) -> [Range<Int>?]? {
-        guard let context = unsafe pcre2_match_context_create_8(nil) else { throw SecurityError("there is no memory") }
+    package func match(_ text: [UInt8], from start: Int = 0, isWhole: Bool = false) throws(NamePatternProblem) -> [Range<Int>?]? {
+        guard let context = unsafe pcre2_match_context_create_8(nil) else { throw NamePatternProblem(reason: "there is no memory") }
         defer { unsafe pcre2_match_context_free_8(context) }
-        guard let data = unsafe pcre2_match_data_create_from_pattern_8(code, nil) else { throw SecurityError("there is no memory") }
+        guard let data = unsafe pcre2_match_data_create_from_pattern_8(code, nil) else { throw NamePatternProblem(reason: "there is no memory") }
         defer { unsafe pcre2_match_data_free_8(data) }
         _ = unsafe pcre2_set_match_limit_8(context, JavaPattern.stepLimit)
         let options = isWhole ? PCRE2_ANCHORED | PCRE2_ENDANCHORED : 0
@@ -70,7 +70,7 @@ final class JavaPattern: Sendable {
         }
         if result == PCRE2_ERROR_NOMATCH { return nil }
         guard result > 0, let ends = unsafe pcre2_get_ovector_pointer_8(data) else {
-            throw SecurityError("the expression cannot be matched: \(JavaPattern.message(result))")
+            throw NamePatternProblem(reason: "the expression cannot be matched: \(JavaPattern.message(result))")
         }
         return (0...groupCount).map { group in
             let (low, high) = unsafe (ends[2 * group], ends[2 * group + 1])

@@ -1,0 +1,272 @@
+// All that one broker has of AMQP beside its sockets: the definitions, its clients with their handles of queues, and the queues that it leads.
+// Clients and leaders know each other only by letters (`Mailroom`).
+//
+// Nothing here calls back at once. What has work says so, and `step` does it once for all that a turn of the loop has brought.
+//
+// Owner: the loop of the queues. The connections of other loops send it their commands by mailbox, so that nothing here needs a lock.
+
+import Basics
+import ClusterImage
+import Configuration
+import Environment
+import Metadata
+import Operations
+import Replicas
+import Shares
+
+final class AmqpHost {
+    /// Steps of routing after which the loop serves others first.
+    static let stepsPerTurn = 200_000
+    /// Exchanges of letters between clients and leaders in one turn.
+    private static let roundsPerTurn = 4
+
+    let groups: LocalShareGroups
+    let context: LoopContext
+    let node: NodeContext
+    let nodeId: NodeId
+    let loop: any EventLoop
+    let logger: Logger
+    let table = DefinitionTable()
+    let producerIds: ProducerIds
+    private(set) lazy var writer = DefinitionWriter(self)
+    private(set) lazy var mailroom = Mailroom(self)
+    private(set) lazy var leaders = QueueLeaders(self)
+    /// For temporary queues and open transactions.
+    let messageMemory: MemoryBudget
+    /// For channels and consumers, beside the weight of the definitions.
+    let definitionMemory: MemoryBudget
+    private var clients: [UInt64: AmqpClient] = [:]
+    private var handles: [Uuid: QueueHandle] = [:]
+    /// Handles with something to send.
+    private var dueHandles: [QueueHandle] = []
+    /// Clients with something for their sessions, in the order in which they got it.
+    private var dirty: [AmqpClient] = []
+    /// Clients whose next command is a publish, for which there is no room.
+    private var blocked: [AmqpClient] = []
+    /// Clients with commands that can go on.
+    private var postponed: [AmqpClient] = []
+    /// Queues whose leaders have no room on their disks.
+    var diskAlarms: Set<Uuid> = []
+    /// Rises with the work of routing.
+    var routingSteps = 0
+    private var lastSerial: Int64 = 0
+    private var willStep = false
+    private(set) var isClosed = false
+
+    init(_ groups: LocalShareGroups) {
+        (self.groups, context) = (groups, groups.context)
+        (node, nodeId, loop, logger) = (context.node, context.node.nodeId, context.loop, context.logger)
+        producerIds = ProducerIds(node, on: loop)
+        let (given, memory) = (node.configuration.int(NodeConfiguration.amqpQueueBytesKey), node.environment.memoryBytes)
+        messageMemory = MemoryBudget(max: given > 0 ? given : memory / 8)
+        definitionMemory = MemoryBudget(max: min(memory / 8, 256 << 20))
+        updateView()
+    }
+
+    /// Numbers that rise, from 1: those of consumers, terms, batches and questions.
+    func nextSerial() -> Int64 {
+        lastSerial += 1
+        return lastSerial
+    }
+
+    func makeId() -> Uuid {
+        var random = RandomSourceGenerator(node.environment.random)
+        return Uuid.random(using: &random)
+    }
+
+    /// Returns `prefix` and 22 random characters.
+    func makeName(_ prefix: String) -> Name { Name("\(prefix)\(makeId())".utf8) }
+
+    /// Throws unless the node has memory for a definition, a channel or a consumer.
+    func requireRoom(_ weight: Int) throws(AmqpError) {
+        guard table.weight + definitionMemory.used + weight > definitionMemory.max else { return }
+        throw AmqpError(
+            .resourceError,
+            "the exchanges, queues, bindings, channels and consumers of this node have \(definitionMemory.max) bytes: delete some")
+    }
+
+    // MARK: Steps
+
+    /// Has `step` run at the end of this turn of the loop.
+    func wake() {
+        guard !willStep else { return }
+        willStep = true
+        loop.runNext { self.step() }
+    }
+
+    /// Runs `action` after `delay`, unless the node has stopped by then.
+    @discardableResult
+    func after(_ delay: Duration, _ action: @escaping () -> Void) -> TimerToken {
+        loop.schedule(at: loop.now + delay) { [self] in
+            guard !isClosed else { return }
+            action()
+            wake()
+        }
+    }
+
+    private var hasWork: Bool { !dueHandles.isEmpty || mailroom.hasLetters || leaders.hasWork || !postponed.isEmpty }
+
+    private func step() {
+        guard !isClosed else { return }
+        for client in exchange(&postponed, with: []) { client.proceed() }
+        for _ in 0..<AmqpHost.roundsPerTurn where hasWork {
+            for handle in exchange(&dueHandles, with: []) { handle.flush() }
+            for (letter, sender) in mailroom.takeLetters() { read(letter, from: sender) }
+            leaders.work()
+        }
+        if diskAlarms.isEmpty, messageMemory.used <= messageMemory.max / 10 * 9 {
+            for client in exchange(&blocked, with: []) { client.unblock() }
+        }
+        for client in exchange(&dirty, with: []) { client.flush() }
+        mailroom.flush()
+        willStep = hasWork
+        guard willStep else { return }
+        let host = Confined(self, to: loop)
+        loop.post { host.value.step() }
+    }
+
+    private func read(_ letter: Letter, from sender: NodeId) {
+        switch letter {
+        case .call(let id, let term, let call): leaders.receive(call, for: id, term: term, from: sender)
+        case .event(let id, let term, let event):
+            if case .deliver(_, let client, let entry) = event { countDelivered(entry.message.weight, to: client, by: sender) }
+            handles[id]?.receive(event, term: term)
+        case .rollCall(let id, let epoch):
+            handles[id]?.attach(to: (sender, epoch))
+            mailroom.send(.present(queue: id, epoch), to: sender)
+        case .present(let id, let epoch): leaders.markPresent(sender, at: id, in: epoch)
+        case .credit(let client, let count): leaders.credit(count, to: client, of: sender)
+        case .reply(let host, let address, let message): table.hosts[host]?.replyChannels[address]?.deliverReply(message)
+        case .catchUp(let offset): writer.catchUp(to: offset, for: sender)
+        case .caughtUp(let offset): writer.markCaughtUp(sender, offset)
+        }
+    }
+
+    private func countDelivered(_ weight: Int, to id: UInt64, by leader: NodeId) {
+        guard let client = clients[id] else { return mailroom.send(.credit(client: id, byteCount: weight), to: leader) }
+        client.owe(weight, to: leader)
+    }
+
+    // MARK: The cluster
+
+    /// Where a queue is served; nil while it has no leader.
+    func place(of queue: QueueDefinition) -> QueuePlace? {
+        if let home = queue.home { return (home.node, .none) }
+        return context.view.image.topics[queue.id]?.partitions[0].flatMap { $0.leader == .none ? nil : ($0.leader, $0.leaderEpoch) }
+    }
+
+    func updateView() {
+        let changes = table.apply(context.view)
+        mailroom.updateView()
+        for id in changes.queues.sorted() {
+            if table.queues[id] == nil { handles.removeValue(forKey: id)?.end() } else { handles[id]?.follow() }
+            if let queue = table.queues[id], queue.home?.node == nodeId, let owner = queue.home?.owner { adopt(queue, by: owner) }
+        }
+        leaders.follow(changes.queues)
+        if changes.hasRights { for (_, client) in clients.sorted(by: { $0.key < $1.key }) { client.checkAdmission() } }
+        writer.markCaughtUp(nodeId, table.endOffset)
+        writer.sweepLater()
+    }
+
+    /// The connection may have ended while its queue was declared.
+    private func adopt(_ queue: QueueDefinition, by owner: UInt64) {
+        guard let client = clients[owner] else { return queue.isDoomed ? () : writer.discard([queue]) }
+        client.exclusiveQueues = client.exclusiveQueues.filter { $0 != queue.id && table.queues[$0] != nil } + [queue.id]
+    }
+
+    /// Both this broker and `node` forget what they knew of each other.
+    func forget(_ node: NodeId) {
+        leaders.forget(node)
+        for (_, handle) in handles.sorted(by: { $0.key < $1.key }) { handle.lose(node) }
+        // No barrier waits for it.
+        loop.runNext { [self] in if !isClosed, !mailroom.reaches(node) { writer.markCaughtUp(node, Offset(.max)) } }
+    }
+
+    func close() {
+        leaders.closeAll()
+        isClosed = true
+    }
+
+    // MARK: Clients
+
+    func add(_ client: AmqpClient) { clients[client.id] = client }
+
+    func client(_ id: UInt64) -> AmqpClient? { clients[id] }
+
+    func remove(_ client: AmqpClient) {
+        clients[client.id] = nil
+        blocked.removeAll { $0 === client }
+    }
+
+    func markDirty(_ client: AmqpClient) {
+        dirty.append(client)
+        wake()
+    }
+
+    func postpone(_ client: AmqpClient) {
+        postponed.append(client)
+        wake()
+    }
+
+    /// Why publishers must wait, in the words of connection.blocked; nil if they need not.
+    var alarm: Name? { messageMemory.isExceeded ? "low on memory" : diskAlarms.isEmpty ? nil : "low on disk" }
+
+    func block(_ client: AmqpClient) {
+        blocked.append(client)
+        let reason =
+            messageMemory.isExceeded
+            ? "consumers take messages: temporary queues are full (martlet.amqp.queues.max.bytes)" : "the leader of a queue has room on its disk"
+        logger.warning("connection", "AMQP publishers wait until \(reason)", atMostEvery: .seconds(60))
+    }
+
+    // MARK: Messages
+
+    func handle(of queue: QueueDefinition) -> QueueHandle {
+        if let known = handles[queue.id] { return known }
+        let made = QueueHandle(queue, self)
+        if table.queues[queue.id] === queue { handles[queue.id] = made } else { made.end() }
+        return made
+    }
+
+    func markDue(_ handle: QueueHandle) {
+        dueHandles.append(handle)
+        wake()
+    }
+
+    /// Puts a message into queues. `then` gets the worst that has become of it, perhaps at once.
+    func publish(_ message: Message, to queues: [QueueDefinition], then: @escaping (Fate) -> Void) {
+        guard queues.count > 1 else { return queues.isEmpty ? then(.stored) : handle(of: queues[0]).publish(message, then: then) }
+        var (remaining, worst) = (queues.count, Fate.stored)
+        for queue in queues {
+            handle(of: queue).publish(message) { fate in
+                (remaining, worst) = (remaining - 1, max(worst, fate))
+                if remaining == 0 { then(worst) }
+            }
+        }
+    }
+
+    /// Publishes the dead letter of a message. Without an exchange or a queue for it, it is dropped.
+    func bury(_ message: Message, of queue: QueueDefinition, _ reason: DeadLetter.Reason, then: @escaping (Fate) -> Void) {
+        guard let exchange = queue.settings.deadLetterExchange,
+            let (letter, properties) = DeadLetter(
+                former: message, queue: queue.name, reason: reason, exchange: exchange, key: queue.settings.deadLetterKey
+            ).message(at: node.wallClock)
+        else { return then(.stored) }
+        let targets = table.host(queue.declaration.host).route(from: exchange, letter.keys, properties, steps: &routingSteps)
+        publish(letter, to: targets.filter { !DeadLetter.wouldCircle(properties.headers ?? [:], to: $0.name) }, then: then)
+    }
+}
+
+/// The broker that serves a queue, and its leader epoch.
+typealias QueuePlace = (node: NodeId, epoch: LeaderEpoch)
+
+/// Bytes in use, and how many there may be.
+final class MemoryBudget {
+    let max: Int
+    /// Never negative.
+    var used = 0
+
+    init(max: Int) { self.max = max }
+
+    var isExceeded: Bool { used > max }
+}

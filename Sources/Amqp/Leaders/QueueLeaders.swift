@@ -1,0 +1,209 @@
+// The queues that this broker leads, and how much they may send to each client. The leader of a queue that a client of AMQP has declared is
+// there from the beginning of its epoch, since messages expire without consumers; others come with the first call.
+//
+// Owner: the loop of the queues.
+
+import Basics
+import ClusterImage
+import Log
+import Operations
+import Replicas
+import Replication
+
+/// What serves a queue or a stream.
+protocol QueueLeader: AnyObject {
+    var hasEnded: Bool { get }
+    var guests: Guests { get }
+
+    /// Takes a call of the present term of `guest`. `work` follows.
+    func receive(_ call: QueueCall, from guest: Guest)
+    /// Nothing more comes from `node`, and nothing reaches it.
+    func forget(_ node: NodeId)
+    func markPresent(_ node: NodeId, in epoch: LeaderEpoch)
+    /// Does all that can be done now.
+    func work()
+    func close()
+}
+
+/// A broker in one term of its attachment to a queue.
+final class Guest {
+    let node: NodeId
+    let term: Int64
+    private let queue: Uuid
+    private unowned let host: AmqpHost
+    /// False once it has a later term, or is forgotten.
+    fileprivate(set) var isAttached = true
+    /// Its settlements that must be stored, and those of them that it knows to be.
+    var settledCount = 0
+    var storedCount = 0
+
+    fileprivate init(_ node: NodeId, term: Int64, of queue: Uuid, _ host: AmqpHost) {
+        (self.node, self.term, self.queue, self.host) = (node, term, queue, host)
+    }
+
+    func send(_ event: QueueEvent) { if isAttached { host.mailroom.send(.event(queue: queue, term: term, event), to: node) } }
+}
+
+final class Guests {
+    fileprivate var byNode: [NodeId: Guest] = [:]
+
+    var all: [Guest] { byNode.values.sorted { $0.node < $1.node } }
+}
+
+/// A consumer at the leader of its queue.
+final class Taker {
+    let guest: Guest
+    var terms: ConsumerTerms
+    var heldCount = 0
+
+    init(_ guest: Guest, _ terms: ConsumerTerms) { (self.guest, self.terms) = (guest, terms) }
+}
+
+final class QueueLeaders {
+    /// A delivery may look at all consumers of its queue.
+    static let consumersMax = 10_000
+    /// Bytes that this broker has sent for a client, and that the client has not read, at which its consumers get nothing more.
+    private static let unreadMax = 1 << 20
+
+    private struct ClientKey: Hashable {
+        let node: NodeId
+        let client: UInt64
+    }
+
+    private unowned let host: AmqpHost
+    private var leaders: [Uuid: any QueueLeader] = [:]
+    /// The epoch in which each queue has had a leader here last.
+    private var served: [Uuid: LeaderEpoch] = [:]
+    /// Queues that this broker shall lead and does not yet. A later view comes when it does, without naming them.
+    private var late: Set<Uuid> = []
+    /// Leaders that have work, in order and as a set.
+    private var due: [Uuid] = []
+    private var isDue: Set<Uuid> = []
+    private var unread: [ClientKey: Int] = [:]
+    /// The queues that wait for a client to read.
+    private var starved: [ClientKey: Set<Uuid>] = [:]
+    /// These queues take turns in being first, or one of them could use up all room of the client.
+    private var refillCount = 0
+    /// Bytes of the chunks of all logs.
+    var cachedCount = 0
+
+    init(_ host: AmqpHost) { self.host = host }
+
+    var hasWork: Bool { !due.isEmpty }
+
+    func markDue(_ id: Uuid) {
+        guard isDue.insert(id).inserted else { return }
+        due.append(id)
+        host.wake()
+    }
+
+    func work() {
+        for id in exchange(&due, with: []) {
+            isDue.remove(id)
+            guard let leader = leaders[id] else { continue }
+            guard leader.hasEnded else {
+                leader.work()
+                continue
+            }
+            close(id)
+            host.after(.milliseconds(100)) { self.follow([id]) }
+        }
+    }
+
+    // MARK: Leadership
+
+    /// Applies the present definitions and leaders of queues.
+    func follow(_ ids: Set<Uuid>) {
+        for id in ids.union(exchange(&late, with: [])).sorted() {
+            let queue = host.table.queues[id]
+            if queue == nil || leaders[id]?.hasEnded ?? false { close(id) }
+            guard let queue else {
+                served[id] = nil
+                continue
+            }
+            guard leaders[id] != nil || queue.wasDeclared && host.place(of: queue)?.node == host.nodeId else { continue }
+            if leader(of: queue) == nil { late.insert(id) } else { markDue(id) }
+        }
+    }
+
+    /// Nil if this broker does not lead the queue.
+    private func leader(of queue: QueueDefinition) -> (any QueueLeader)? {
+        if let known = leaders[queue.id] { return known }
+        guard let place = host.place(of: queue), place.node == host.nodeId else { return nil }
+        if queue.home != nil {
+            leaders[queue.id] = WorkQueue(queue, MemoryStore(queue, host), rollCall: nil, host)
+        } else if let replica = host.context.view.topic(queue.id)?.replicas[0], let state = replica.leader, state.epoch == place.epoch {
+            let (log, end) = (QueueLog(queue, replica, state.epoch, host), replica.log.endOffset.rawValue)
+            guard queue.settings.kind != .stream else {
+                leaders[queue.id] = StreamLeader(queue, log, host)
+                return leaders[queue.id]
+            }
+            let doubtEnd = served.updateValue(state.epoch, forKey: queue.id) == state.epoch ? end : state.epochStart.rawValue
+            leaders[queue.id] = WorkQueue(
+                queue, LogStore(queue, log, doubtEnd: doubtEnd, host), rollCall: doubtEnd > log.start ? state.epoch : nil, host)
+        }
+        return leaders[queue.id]
+    }
+
+    private func close(_ id: Uuid) {
+        guard let leader = leaders.removeValue(forKey: id) else { return }
+        for guest in leader.guests.all {
+            guest.send(.detached)
+            guest.isAttached = false
+        }
+        leader.close()
+    }
+
+    func closeAll() { for id in leaders.keys.sorted() { close(id) } }
+
+    // MARK: Letters
+
+    func receive(_ call: QueueCall, for id: Uuid, term: Int64, from node: NodeId) {
+        if case .attach = call {
+            guard let leader = host.table.queues[id].flatMap(leader) else {
+                return host.mailroom.send(.event(queue: id, term: term, .detached), to: node)
+            }
+            leader.guests.byNode.updateValue(Guest(node, term: term, of: id, host), forKey: node)?.isAttached = false
+        }
+        guard let leader = leaders[id], let guest = leader.guests.byNode[node], guest.term == term else { return }
+        leader.receive(call, from: guest)
+        markDue(id)
+    }
+
+    func markPresent(_ node: NodeId, at id: Uuid, in epoch: LeaderEpoch) { leaders[id]?.markPresent(node, in: epoch) }
+
+    func forget(_ node: NodeId) {
+        (unread, starved) = (unread.filter { $0.key.node != node }, starved.filter { $0.key.node != node })
+        for (id, leader) in leaders.sorted(by: { $0.key < $1.key }) {
+            leader.guests.byNode.removeValue(forKey: node)?.isAttached = false
+            leader.forget(node)
+            markDue(id)
+        }
+    }
+
+    // MARK: Room of clients
+
+    /// Whether a consumer of the queue `id` may get a message. If its client must read first, the queue works again then.
+    func hasRoom(_ taker: Taker, in id: Uuid) -> Bool {
+        guard taker.terms.prefetch == 0 || taker.heldCount < taker.terms.prefetch, taker.guest.isAttached else { return false }
+        let key = ClientKey(node: taker.guest.node, client: taker.terms.client)
+        guard unread[key, default: 0] >= QueueLeaders.unreadMax else { return true }
+        starved[key, default: []].insert(id)
+        return false
+    }
+
+    func deliver(_ entry: QueuedMessage, to taker: Taker) {
+        taker.heldCount += 1
+        unread[ClientKey(node: taker.guest.node, client: taker.terms.client), default: 0] += entry.message.weight
+        taker.guest.send(.deliver(consumer: taker.terms.id, client: taker.terms.client, entry))
+    }
+
+    func credit(_ count: Int, to client: UInt64, of node: NodeId) {
+        let key = ClientKey(node: node, client: client)
+        let left = unread[key, default: 0] - count
+        unread[key] = left > 0 ? left : nil
+        guard let waiting = starved.removeValue(forKey: key) else { return }
+        refillCount = Int(truncatingIfNeeded: lastingDigest([1], seed: UInt64(refillCount)) >> 1)
+        for id in waiting.sorted().rotated(by: refillCount) { markDue(id) }
+    }
+}

@@ -1,0 +1,99 @@
+// A stream at its leader: a log that each consumer reads from its own offset on. Nothing is removed; acknowledgements only make room.
+//
+// Owner: the loop of the queues.
+
+import Basics
+import Log
+import Operations
+import Records
+import Replication
+
+final class StreamLeader: QueueLeader {
+    /// Offsets that a consumer passes in one turn of the loop.
+    private static let offsetsPerTurn = 1000
+
+    private let queue: QueueDefinition
+    private let log: QueueLog
+    private let host: AmqpHost
+    let guests = Guests()
+    /// Each with the offset that it gets next.
+    private var readers: [(taker: Taker, next: Int64)] = []
+
+    init(_ queue: QueueDefinition, _ log: QueueLog, _ host: AmqpHost) { (self.queue, self.log, self.host) = (queue, log, host) }
+
+    var hasEnded: Bool { log.hasEnded }
+
+    func receive(_ call: QueueCall, from guest: Guest) {
+        func taker(_ id: Int64) -> Taker? { readers.first { $0.taker.guest === guest && $0.taker.terms.id == id }?.taker }
+        switch call {
+        case .attach(let attachment):
+            forget(guest.node)
+            for terms in attachment.consumers { if case .offset(let next) = terms.start { readers.append((Taker(guest, terms), next)) } }
+            for claim in attachment.claims { taker(claim.consumer)?.heldCount += 1 }
+        case .append(let number, let batch, _): log.append(batch) { guest.send(.appended(number: number, $0)) }
+        case .settle(let ids, let consumer, _): taker(consumer)?.heldCount -= ids.count
+        case .cancel(let id): readers.removeAll { $0.taker.guest === guest && $0.taker.terms.id == id }
+        case .limit(let id, let prefetch): taker(id)?.terms.prefetch = prefetch
+        case .ask(let number, .consume(let terms)):
+            find(terms.start) { [self] start in
+                guard guest.isAttached else { return }
+                let hasRoom = readers.count < QueueLeaders.consumersMax
+                if hasRoom { readers.append((Taker(guest, terms), start)) }
+                guest.send(.answer(number: number, Answer(start: start, refusal: hasRoom ? nil : .tooManyConsumers)))
+                host.leaders.markDue(queue.id)
+            }
+        case .ask(let number, _):
+            guest.send(.answer(number: number, Answer(readyCount: Int(max(0, log.end - log.start)), consumerCount: readers.count)))
+        }
+    }
+
+    private func find(_ start: StreamStart, then: @escaping (Int64) -> Void) {
+        // A new leader may not know yet how much is committed.
+        let end = max(log.end, log.start, log.replica.leader?.epochStart.rawValue ?? 0)
+        let (records, limit) = (log.replica.log, Offset(end))
+        switch start {
+        case .next: then(end)
+        case .offset(let offset): then(min(max(offset, log.start), end))
+        case .last:
+            host.context.runOnPool {
+                (try? records.batches(from: Offset(end - 1), limit: limit, recordsMax: 1, bytesMax: 1, .mayBlock))?.first?.header.baseOffset
+            } then: {
+                then($0?.rawValue ?? end)
+            }
+        case .time(let time):
+            host.context.runOnPool({ try? records.firstOffset(atOrAfter: time, limit: limit, .mayBlock)?.offset }) {
+                then($0?.rawValue ?? end)
+            }
+        }
+    }
+
+    func forget(_ node: NodeId) { readers.removeAll { $0.taker.guest.node == node } }
+
+    func markPresent(_ node: NodeId, in epoch: LeaderEpoch) {}
+
+    func work() {
+        guard !readers.isEmpty else { return }
+        log.watch(above: log.replica.highWatermark.rawValue)
+        let end = log.end
+        for index in readers.indices { readers[index].next = serve(readers[index].taker, from: readers[index].next, upTo: end) }
+        log.rest()
+    }
+
+    /// Returns the offset that the consumer gets next.
+    private func serve(_ taker: Taker, from first: Int64, upTo end: Int64) -> Int64 {
+        var next = max(first, log.start)
+        for _ in 0..<StreamLeader.offsetsPerTurn {
+            guard next < end, host.leaders.hasRoom(taker, in: queue.id) else { return next }
+            switch log.message(at: next) {
+            case .later: return next
+            case .none: break
+            case .found(let entry): host.leaders.deliver(entry, to: taker)
+            }
+            next += 1
+        }
+        host.leaders.markDue(queue.id)
+        return next
+    }
+
+    func close() { log.close() }
+}

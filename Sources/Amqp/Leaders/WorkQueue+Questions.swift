@@ -1,0 +1,113 @@
+// The calls that wait for their turn: questions of channels, and batches for a queue that rejects what it has no room for.
+
+import Basics
+import Bytes
+import Records
+
+extension WorkQueue {
+    func answerRequests() {
+        while let (call, guest) = requests.first, !guest.isAttached || handle(call, of: guest) { requests.removeFirst() }
+        requests.forgetRemoved()
+    }
+
+    /// Returns false if the call must wait.
+    private func handle(_ call: QueueCall, of guest: Guest) -> Bool {
+        switch call {
+        case .append(let number, let batch, _): return admit(batch, number, from: guest)
+        case .ask(let number, let question):
+            let respond = { [self] (answer: Answer) in
+                var answer = answer
+                answer.consumerCount = takers.count
+                guest.send(.answer(number: number, answer))
+            }
+            return answer(question, of: guest, respond)
+        default: preconditionFailure("changes have their own list")
+        }
+    }
+
+    private func answer(_ question: Question, of guest: Guest, _ respond: @escaping (Answer) -> Void) -> Bool {
+        switch question {
+        case .sync: respond(Answer())
+        case .flush: if guest.settledCount > guest.storedCount { storeNow { respond(Answer()) } } else { respond(Answer()) }
+        case .count:
+            // What has expired or has no room does not count, nor what consumers take at once.
+            dispatch()
+            markUsed()
+            respond(Answer(readyCount: store.readyCount))
+        case .purge:
+            let count = store.readyCount
+            store.purge()
+            storeNow { respond(Answer(readyCount: count)) }
+        case .consume(let terms): respond(Answer(refusal: subscribe(terms, of: guest)))
+        case .get:
+            dispatch()
+            guard store.mayDeliver() else { return false }
+            var found: QueuedMessage?
+            switch holds.count < store.heldMax ? head() : .none {
+            case .later: return false
+            case .none: break
+            case .found(let entry): found = hold(entry, by: guest.node, nil) ? entry : nil
+            }
+            markUsed()
+            respond(Answer(readyCount: store.readyCount, entry: found))
+        }
+        return true
+    }
+
+    private func subscribe(_ terms: ConsumerTerms, of guest: Guest) -> Answer.Refusal? {
+        guard takers.first?.terms.isExclusive != true, !terms.isExclusive || takers.isEmpty else { return .exclusiveUse }
+        guard takers.count < QueueLeaders.consumersMax else { return .tooManyConsumers }
+        add(Taker(guest, terms))
+        return nil
+    }
+
+    // MARK: Batches
+
+    /// Appends a batch if the queue has room for all of it. Returns false while the length is not known.
+    private func admit(_ batch: ByteSlice, _ number: Int64, from guest: Guest) -> Bool {
+        dispatch()
+        guard let readyBytes = settings.bytesMax < .max ? store.readyByteCount() : 0 else { return false }
+        var (count, bytes) = (store.readyCount + appending.count, readyBytes + appending.bytes)
+        var (fitting, rejected) = ([Int](), [Record]())
+        // A consumer that waits gets a message, whatever the limits are.
+        let isAwaited = count == 0 && takers.contains { host.leaders.hasRoom($0, in: queue.id) }
+        for (index, record) in records(of: batch).enumerated() {
+            let size = record.value?.count ?? 0
+            guard isAwaited && index == 0 || count < settings.countMax && size <= settings.bytesMax - bytes else {
+                rejected.append(record)
+                continue
+            }
+            (count, bytes) = (count + 1, bytes + size)
+            fitting.append(index)
+        }
+        guard rejected.isEmpty else {
+            reject(rejected) { guest.send(.appended(number: number, .full(fitting: fitting))) }
+            return true
+        }
+        append(batch, number, weighing: (fitting.count, bytes - readyBytes - appending.bytes), isRepeated: false, from: guest)
+        return true
+    }
+
+    /// `then` runs when their dead letters are stored, so that publishers cannot outrun these.
+    private func reject(_ records: [Record], then: @escaping () -> Void) {
+        guard settings.overflow == .rejectAndBury else { return then() }
+        var remaining = records.count
+        for record in records {
+            host.bury(Message.of(record, in: queue.name), of: queue, .length) { _ in
+                remaining -= 1
+                if remaining == 0 { then() }
+            }
+        }
+    }
+
+    func append(_ batch: ByteSlice, _ number: Int64, weighing: (count: Int, bytes: Int) = (0, 0), isRepeated: Bool, from guest: Guest) {
+        if isRepeated, lastBatches[guest.node] == number { return guest.send(.appended(number: number, .stored)) }
+        appending = (appending.count + weighing.count, appending.bytes + weighing.bytes)
+        store.append(batch) { [self] verdict in
+            appending = (appending.count - weighing.count, appending.bytes - weighing.bytes)
+            if case .stored = verdict, queue.home != nil { lastBatches[guest.node] = number }
+            guest.send(.appended(number: number, verdict))
+            host.leaders.markDue(queue.id)
+        }
+    }
+}

@@ -1,0 +1,243 @@
+// A classic or quorum queue at its leader: who holds which message, and what brokers say of them. `WorkQueue+Delivery` hands messages out and
+// keeps the limits; `WorkQueue+Questions` takes what may have to wait.
+//
+// Rules: a message is held by one broker at a time. A new leader hands nothing out before the brokers have said what their channels hold. A
+// settlement takes effect at once, and its broker repeats it to the next leader until it is stored.
+//
+// Owner: the loop of the queues.
+
+import Basics
+import Bytes
+import Environment
+
+final class WorkQueue: QueueLeader {
+    /// A broker that has not answered a roll call by then counts as dead.
+    private static let rollCallTime = Duration.seconds(5)
+    /// Settlements are stored after this time, or when they are so many.
+    private static let storeDelay = Duration.milliseconds(20)
+    private static let unstoredMax = 1000
+
+    struct Hold {
+        let mark: MessageMark
+        let node: NodeId
+        /// Nil after a get.
+        let taker: Taker?
+    }
+
+    let queue: QueueDefinition
+    let store: any QueueStore
+    let host: AmqpHost
+    let guests = Guests()
+    /// The highest priority first, and within one in the order of their turns.
+    var takers: [Taker] = []
+    var holds: [Int64: Hold] = [:]
+    /// Calls that take effect as soon as the store is open; nil for a broker that is forgotten.
+    private var changes: [(node: NodeId, call: (QueueCall, Guest)?)] = []
+    /// Calls that also wait for the roll call, and for each other.
+    var requests: ArraySlice<(call: QueueCall, guest: Guest)> = []
+    /// The brokers that have not answered the roll call.
+    private var awaited: Set<NodeId> = []
+    private let epoch: LeaderEpoch?
+    private var unstoredCount = 0
+    private var willStore = false
+    /// Messages that are on their way into the log, and count for the length.
+    var appending = (count: 0, bytes: 0)
+    /// The last batch of each broker in a temporary queue, which has no log to find repeated ones.
+    var lastBatches: [NodeId: Int64] = [:]
+    /// Held messages that wait for their dead letters, and the weight of the letters under way.
+    var burials: ArraySlice<(id: Int64, reason: DeadLetter.Reason)> = []
+    var buryingWeight = 0
+    /// Messages from here on have not had their chance yet, which those with a time to live of 0 get once.
+    var offeredEnd: Int64
+    var expiryTimer: (token: TimerToken, time: Timestamp)?
+    private var lastUse: Instant
+    private var isWatchingUse = false
+    private var hadConsumer = false
+    private(set) var isClosed = false
+
+    /// With an epoch the brokers are asked what they hold.
+    init(_ queue: QueueDefinition, _ store: any QueueStore, rollCall epoch: LeaderEpoch?, _ host: AmqpHost) {
+        (self.queue, self.store, self.epoch, self.host) = (queue, store, epoch, host)
+        (offeredEnd, lastUse) = (store.end, host.loop.now)
+        guard let epoch else { return }
+        awaited = Set(host.mailroom.others + [host.nodeId])
+        for node in awaited.sorted() { host.mailroom.send(.rollCall(queue: queue.id, epoch), to: node) }
+        after(WorkQueue.rollCallTime) { $0.awaited = [] }
+    }
+
+    var settings: QueueSettings { queue.settings }
+    var hasEnded: Bool { store.hasEnded }
+
+    /// Runs `action` after `delay`, and then `work`.
+    func after(_ delay: Duration, _ action: @escaping (WorkQueue) -> Void) {
+        host.after(delay) { [weak self] in
+            guard let self, !isClosed else { return }
+            action(self)
+            host.leaders.markDue(queue.id)
+        }
+    }
+
+    func receive(_ call: QueueCall, from guest: Guest) {
+        switch call {
+        case .append(let number, let batch, let isRepeated) where !settings.rejects || isRepeated:
+            append(batch, number, isRepeated: isRepeated, from: guest)
+        case .append, .ask: requests.append((call, guest))
+        case .attach, .settle, .cancel, .limit: changes.append((guest.node, (call, guest)))
+        }
+    }
+
+    func forget(_ node: NodeId) {
+        awaited.remove(node)
+        changes.append((node, nil))
+    }
+
+    func markPresent(_ node: NodeId, in epoch: LeaderEpoch) {
+        if epoch == self.epoch, awaited.remove(node) != nil { host.leaders.markDue(queue.id) }
+    }
+
+    func work() {
+        guard store.open() else { return }
+        defer { store.rest() }
+        for (node, call) in exchange(&changes, with: []) {
+            if let (call, guest) = call { apply(call, of: guest) } else { replace(node, by: nil) }
+        }
+        guard awaited.isEmpty, !endIfUnused() else { return }
+        answerRequests()
+        dispatch()
+        bury()
+    }
+
+    func close() {
+        isClosed = true
+        if let expiryTimer { host.loop.cancel(expiryTimer.token) }
+        store.close()
+    }
+
+    // MARK: Changes
+
+    private func apply(_ call: QueueCall, of guest: Guest) {
+        switch call {
+        case .attach(let attachment): replace(guest.node, by: (guest, attachment))
+        case .settle(let ids, _, let settlement): settle(ids, settlement, by: guest)
+        case .cancel(let id):
+            takers.removeAll { $0.guest === guest && $0.terms.id == id }
+            markUsed()
+        case .limit(let id, let prefetch): takers.first { $0.guest === guest && $0.terms.id == id }?.terms.prefetch = prefetch
+        case .append, .ask: preconditionFailure("requests have their own list")
+        }
+    }
+
+    /// Replaces all that is known of a broker. What it has held and does not claim comes back.
+    private func replace(_ node: NodeId, by new: (guest: Guest, attachment: Attachment)?) {
+        var former = holds.filter { $0.value.node == node }
+        let order = takers
+        takers.removeAll { $0.guest.node == node }
+        if takers.count < order.count { markUsed() }
+        if let (guest, attachment) = new {
+            let added = attachment.consumers.map { Taker(guest, $0) }
+            let byId = Dictionary(added.map { ($0.terms.id, $0) }) { first, _ in first }
+            for (mark, consumer) in attachment.claims where former.removeValue(forKey: mark.id) != nil || store.hold(mark) {
+                holds[mark.id] = Hold(mark: mark, node: node, taker: byId[consumer])
+                byId[consumer]?.heldCount += 1
+            }
+            for taker in added {
+                // The active consumer stays so.
+                let wasFirst = order.first.map { $0.guest.node == node && $0.terms.id == taker.terms.id } ?? false
+                add(taker, isFirst: settings.hasOneActiveConsumer && (wasFirst || taker.heldCount > 0 && takers.first?.heldCount ?? 0 == 0))
+            }
+            for (id, settlement) in attachment.unstored {
+                former[id] = nil
+                settle([id], settlement, by: guest)
+            }
+        }
+        for id in former.keys { holds[id] = nil }
+        takeBack(former.values.map(\.mark).sorted { $0.id < $1.id }, wereSent: true)
+    }
+
+    func add(_ taker: Taker, isFirst: Bool = false) {
+        hadConsumer = true
+        let isByPriority = !settings.hasOneActiveConsumer || settings.kind == .quorum
+        let last = isByPriority ? takers.lastIndex { $0.terms.priority >= taker.terms.priority } : takers.indices.last
+        takers.insert(taker, at: isFirst ? 0 : last.map { $0 + 1 } ?? 0)
+    }
+
+    private func settle(_ ids: [Int64], _ settlement: Settlement, by guest: Guest) {
+        var marks: [MessageMark] = []
+        for id in ids {
+            if let hold = holds[id] {
+                guard hold.node == guest.node else { continue }
+                holds[id] = nil
+                hold.taker?.heldCount -= 1
+                marks.append(hold.mark)
+            } else if settlement.mustBeStored, case let mark = MessageMark(id: id, bodyCount: 0, priority: nil), store.hold(mark) {
+                // A former leader has delivered it, and nobody has it now.
+                marks.append(mark)
+            }
+        }
+        switch settlement {
+        case .done: store.finish(marks.map(\.id), nil)
+        case .rejected: giveUp(marks.map(\.id), .rejected)
+        case .requeued, .unsent: takeBack(marks, wereSent: settlement == .requeued)
+        }
+        if settlement.mustBeStored { guest.settledCount += ids.count }
+        storeSoon(ids.count)
+    }
+
+    private func takeBack(_ marks: [MessageMark], wereSent: Bool) {
+        guard !marks.isEmpty else { return }
+        var marks = marks
+        let count = wereSent && settings.returnsMax < .max ? marks.partition { store.deliveryCount($0.id) > settings.returnsMax } : marks.count
+        store.release(Array(marks[..<count]), wereSent: wereSent)
+        giveUp(marks[count...].map(\.id).sorted(), .returns)
+        storeSoon(0)
+    }
+
+    // MARK: Storing
+
+    func storeSoon(_ count: Int) {
+        guard queue.home == nil else { return }
+        unstoredCount += count
+        guard unstoredCount < WorkQueue.unstoredMax else { return storeNow {} }
+        guard !willStore else { return }
+        willStore = true
+        after(WorkQueue.storeDelay) {
+            $0.willStore = false
+            $0.storeNow {}
+        }
+    }
+
+    /// `then` runs when all changes so far are stored, unless this leader ends before that.
+    func storeNow(then: @escaping () -> Void) {
+        let settled = guests.all.map { ($0, $0.settledCount) }
+        unstoredCount = 0
+        store.store { [self] isStored in
+            guard isStored else { return after(.milliseconds(100)) { $0.storeNow(then: then) } }
+            for (guest, count) in settled where count > guest.storedCount && queue.home == nil {
+                guest.storedCount = count
+                guest.send(.stored(count: count))
+            }
+            then()
+        }
+    }
+
+    // MARK: Use
+
+    /// The time for which the queue may be unused begins anew.
+    func markUsed() { lastUse = host.loop.now }
+
+    /// Deletes an auto-delete queue after its last consumer, and one with `x-expires` after that time. Returns whether the queue ends: then
+    /// nothing is answered, and those who have asked find it gone.
+    private func endIfUnused() -> Bool {
+        guard takers.isEmpty, !queue.isDoomed else { return queue.isDoomed }
+        let end = settings.unusedMax.map { lastUse + $0 } ?? .distantFuture
+        let isWanted = requests.contains { if case .ask(_, .consume) = $0.call { true } else { false } }
+        if queue.declaration.isAutoDelete && hadConsumer && !isWanted || end <= host.loop.now && requests.isEmpty {
+            host.writer.discard([queue])
+        } else if end < .distantFuture, !isWatchingUse {
+            isWatchingUse = true
+            // A policy may shorten the time.
+            after(min(max(end - host.loop.now, .milliseconds(1)), .seconds(60))) { $0.isWatchingUse = false }
+        }
+        return queue.isDoomed
+    }
+}

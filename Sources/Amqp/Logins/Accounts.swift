@@ -1,0 +1,94 @@
+// Who may log in by AMQP, and in which virtual hosts. The users are those of the cluster: by SCRAM's stored keys, by the passwords of the
+// listeners with PLAIN, or by a certificate. Beside them there is one default user, `guest` unless another is named.
+//
+// Any thread may call.
+
+import Access
+import Authorization
+import Basics
+import Bytes
+import ClusterImage
+import Configuration
+import Metadata
+import Replicas
+import Security
+import WireProtocol
+
+struct Accounts: Sendable {
+    /// What a client says of itself.
+    enum Claim {
+        case password(user: Name, [UInt8])
+        /// The certificate of the connection.
+        case certificate
+    }
+
+    enum Verdict {
+        case accepted(Name)
+        /// Only the log says why.
+        case refused(String)
+        /// The check takes some milliseconds. It returns whether the password is right.
+        case slow(Name, @Sendable () -> Bool)
+    }
+
+    static let wrongPassword = "the user is unknown, or the password is wrong"
+
+    private let replicas: ReplicaService
+
+    init(_ replicas: ReplicaService) { self.replicas = replicas }
+
+    private var configuration: NodeConfiguration { replicas.node.configuration }
+    private var defaultUser: String { configuration["martlet.amqp.default.user"] ?? "" }
+    private var defaultHost: Name { Name((configuration["martlet.amqp.default.vhost"] ?? "/").utf8) }
+
+    /// `principal` is what TLS has found out. `isLocal`: the client is on the machine of the node.
+    func check(_ claim: Claim, principal: Principal, isLocal: Bool) -> Verdict {
+        guard case .password(let user, let password) = claim else {
+            return principal == .anonymous ? .refused("EXTERNAL needs a certificate") : .accepted(Name(cutting: principal.name))
+        }
+        guard let name = String(validating: user.bytes, as: UTF8.self), !name.isEmpty else { return .refused(Accounts.wrongPassword) }
+        guard name != "guest" || isLocal || configuration.bool("martlet.amqp.guest.remote") else {
+            return .refused("guest logs in only from the machine of the node: add a user, or set martlet.amqp.guest.remote=true")
+        }
+        let image = replicas.image
+        for mechanism in ScramMechanism.allCases {
+            guard let stored = image.scramCredential(mechanism.rawValue, name) else { continue }
+            return .slow(user) { Accounts.matches(password, stored, mechanism) }
+        }
+        let listed = configuration.saslListeners.compactMap { configuration.login($0, "PLAIN")?.users[name] }
+        let own = name == defaultUser && listed.isEmpty ? [configuration["martlet.amqp.default.password"] ?? ""] : []
+        guard (listed + own).contains(where: { areEqual(Array($0.utf8), password) }) else { return .refused(Accounts.wrongPassword) }
+        guard own.isEmpty || isTrusted(user) || ["/", defaultHost].contains(where: { hasRights(user, in: $0) }) else {
+            return .refused("\(name) cannot log in at a node with an authorizer before it has rights: martlet amqp rights set")
+        }
+        return .accepted(user)
+    }
+
+    private static func matches(_ password: [UInt8], _ stored: UserScramCredentialRecord, _ mechanism: ScramMechanism) -> Bool {
+        let (salt, iterations) = (stored.salt.array, Int(stored.iterations))
+        guard let text = String(validating: password, as: UTF8.self), let salted = try? mechanism.salted(text, salt, iterations: iterations),
+            let given = try? ScramCredential(mechanism, saltedPassword: salted, salt: salt, iterations: iterations)
+        else { return false }
+        return areEqual(given.storedKey, stored.storedKey.array)
+    }
+
+    /// Whether a user may do everything where it has no rights of its own: a super user, and without an authorizer the default user.
+    func isTrusted(_ user: Name) -> Bool {
+        guard let access = replicas.node.access else { return user.bytes.elementsEqual(defaultUser.utf8) }
+        return access.policy.superUsers.contains(Principal(user: user.description))
+    }
+
+    private func hasRights(_ user: Name, in host: Name) -> Bool {
+        replicas.image.amqpDefinition(DefinitionKey(.rights, host, user).text) != nil
+    }
+
+    func exists(host: Name) -> Bool {
+        host == "/" || host == defaultHost || replicas.image.amqpDefinition(DefinitionKey(.host, host).text) != nil
+    }
+
+    /// Why a user who has logged in may not use a virtual host; nil if it may.
+    func admissionError(_ terms: ClientTerms) -> AmqpError? {
+        guard exists(host: terms.virtualHost) else { return AmqpError(.notAllowed, "vhost \(terms.virtualHost) not found") }
+        guard !terms.isTrusted, !hasRights(terms.user, in: terms.virtualHost) else { return nil }
+        return AmqpError(.notAllowed, "access to vhost '\(terms.virtualHost)' refused for user '\(terms.user)'")
+    }
+}

@@ -1,0 +1,246 @@
+// Letters between brokers: a tag for each case, then its values in order. Numbers are varlongs, and bytes have their count before them. A
+// broker that cannot read a letter takes none of its mail, so a new case needs a new level of the feature `martlet.queues`.
+
+import Basics
+import Bytes
+
+struct UnreadableMail: Error {}
+
+struct MailReader {
+    private var reader: ByteReader
+
+    init(_ bytes: ByteSlice) { reader = ByteReader(bytes) }
+
+    var isAtEnd: Bool { reader.remaining == 0 }
+
+    mutating func number() throws -> Int64 { try reader.readVarlong("number") }
+    mutating func count() throws -> Int { Int(try Int32(exactly: number()).flatMap { $0 < 0 ? nil : $0 }.given()) }
+    fileprivate mutating func id() throws -> Int64 { if case let id = try number(), (0..<1 << 62).contains(id) { id } else { throw UnreadableMail() } }
+    fileprivate mutating func client() throws -> UInt64 { UInt64(bitPattern: try number()) }
+    fileprivate mutating func uuid() throws -> Uuid { try reader.readUuid("id") }
+    fileprivate mutating func bytes() throws -> ByteSlice { try reader.readSlice(count(), "bytes") }
+    fileprivate mutating func epoch() throws -> LeaderEpoch { LeaderEpoch(Int32(clamping: try number())) }
+    fileprivate mutating func settlement() throws -> Settlement { try Settlement(rawValue: number()).given() }
+    fileprivate mutating func message() throws -> Message { try Message(envelope: bytes(), body: bytes()).given() }
+
+    /// Each element takes a byte at least, so that the mail bounds the memory.
+    fileprivate mutating func list<Element>(_ element: (inout MailReader) throws -> Element) throws -> [Element] {
+        var elements: [Element] = []
+        for _ in 0..<(try count()) { elements.append(try element(&self)) }
+        return elements
+    }
+
+    mutating func letter() throws -> Letter {
+        switch try number() {
+        case 0: try .call(queue: uuid(), term: number(), call())
+        case 1: try .event(queue: uuid(), term: number(), event())
+        case 2: try .rollCall(queue: uuid(), epoch())
+        case 3: try .present(queue: uuid(), epoch())
+        case 4: try .credit(client: client(), byteCount: count())
+        case 5: try .reply(host: Name(bytes()), address: Name(bytes()), message())
+        case 6: try .catchUp(Offset(id()))
+        case 7: try .caughtUp(Offset(id()))
+        default: throw UnreadableMail()
+        }
+    }
+
+    private mutating func call() throws -> QueueCall {
+        switch try number() {
+        case 0:
+            try .attach(
+                Attachment(
+                    consumers: list { try $0.terms() }, claims: list { try ($0.mark(), $0.number()) },
+                    unstored: list { try ($0.id(), $0.settlement()) }))
+        case 1: try .append(number: number(), bytes(), isRepeated: number() != 0)
+        case 2: try .settle(list { try $0.id() }, consumer: number(), settlement())
+        case 3: try .cancel(consumer: number())
+        case 4: try .limit(consumer: number(), prefetch: count())
+        case 5: try .ask(number: number(), question())
+        default: throw UnreadableMail()
+        }
+    }
+
+    private mutating func question() throws -> Question {
+        switch try number() {
+        case 0: .count
+        case 1: .get
+        case 2: .purge
+        case 3: try .consume(terms())
+        case 4: .sync
+        case 5: .flush
+        default: throw UnreadableMail()
+        }
+    }
+
+    private mutating func terms() throws -> ConsumerTerms {
+        var terms = try ConsumerTerms(id: number(), client: client(), prefetch: count(), priority: Int(number()), isExclusive: number() != 0)
+        switch try number() {
+        case 0: terms.start = .next
+        case 1: terms.start = .last
+        case 2: terms.start = .offset(try number())
+        default: terms.start = .time(Timestamp(milliseconds: try number()))
+        }
+        return terms
+    }
+
+    private mutating func mark() throws -> MessageMark {
+        let (id, bodyCount, priority) = try (id(), count(), count())
+        return MessageMark(id: id, bodyCount: bodyCount, priority: priority == 0 ? nil : priority - 1)
+    }
+
+    private mutating func entry() throws -> QueuedMessage {
+        try QueuedMessage(id: id(), message: message(), returnCount: count(), isInDoubt: number() != 0)
+    }
+
+    private mutating func event() throws -> QueueEvent {
+        switch try number() {
+        case 0: .detached
+        case 1: try .appended(number: number(), verdict())
+        case 2: try .deliver(consumer: number(), client: client(), entry())
+        case 3:
+            try .answer(
+                number: number(),
+                Answer(
+                    readyCount: count(), consumerCount: count(), start: id(), refusal: Answer.Refusal(rawValue: number()),
+                    entry: list { try $0.entry() }.first))
+        case 4: try .stored(count: Int(id()))
+        default: throw UnreadableMail()
+        }
+    }
+
+    private mutating func verdict() throws -> AppendVerdict {
+        switch try number() {
+        case 0: .stored
+        case 1: try .full(fitting: list { try $0.count() })
+        case 2: .again
+        case 3: .noDisk
+        default: .failed
+        }
+    }
+}
+
+extension Optional {
+    fileprivate func given() throws -> Wrapped { if let self { self } else { throw UnreadableMail() } }
+}
+
+extension ByteWriter {
+    mutating func put(_ numbers: Int64...) { for number in numbers { writeVarlong(number) } }
+
+    private mutating func put(counts: Int...) { for count in counts { writeVarlong(Int64(Int32(clamping: count))) } }
+
+    private mutating func put(bytes: ByteSlice...) {
+        for part in bytes {
+            put(counts: part.count)
+            write(part)
+        }
+    }
+
+    private mutating func put(_ tag: Int64, _ queue: Uuid, _ number: Int64) {
+        put(tag)
+        writeUuid(queue)
+        put(number)
+    }
+
+    mutating func put(_ letter: Letter) {
+        switch letter {
+        case .call(let queue, let term, let call):
+            put(0, queue, term)
+            put(call)
+        case .event(let queue, let term, let event):
+            put(1, queue, term)
+            put(event)
+        case .rollCall(let queue, let epoch): put(2, queue, Int64(epoch.rawValue))
+        case .present(let queue, let epoch): put(3, queue, Int64(epoch.rawValue))
+        case .credit(let client, let count): put(4, Int64(bitPattern: client), Int64(count))
+        case .reply(let host, let address, let message):
+            put(5)
+            put(bytes: ByteSlice(host.bytes), ByteSlice(address.bytes), message.envelope, message.body)
+        case .catchUp(let offset): put(6, offset.rawValue)
+        case .caughtUp(let offset): put(7, offset.rawValue)
+        }
+    }
+
+    private mutating func put(_ call: QueueCall) {
+        switch call {
+        case .attach(let attachment):
+            put(counts: 0, attachment.consumers.count)
+            for terms in attachment.consumers { put(terms) }
+            put(counts: attachment.claims.count)
+            for (mark, consumer) in attachment.claims { put(mark.id, Int64(mark.bodyCount), Int64((mark.priority ?? -1) + 1), consumer) }
+            put(counts: attachment.unstored.count)
+            for (id, settlement) in attachment.unstored { put(id, settlement.rawValue) }
+        case .append(let number, let batch, let isRepeated):
+            put(1, number)
+            put(bytes: batch)
+            put(isRepeated ? 1 : 0)
+        case .settle(let ids, let consumer, let settlement):
+            put(counts: 2, ids.count)
+            for id in ids { put(id) }
+            put(consumer, settlement.rawValue)
+        case .cancel(let consumer): put(3, consumer)
+        case .limit(let consumer, let prefetch): put(4, consumer, Int64(prefetch))
+        case .ask(let number, let question):
+            put(5, number)
+            put(question)
+        }
+    }
+
+    private mutating func put(_ question: Question) {
+        switch question {
+        case .count: put(0)
+        case .get: put(1)
+        case .purge: put(2)
+        case .consume(let terms):
+            put(3)
+            put(terms)
+        case .sync: put(4)
+        case .flush: put(5)
+        }
+    }
+
+    private mutating func put(_ terms: ConsumerTerms) {
+        put(terms.id, Int64(bitPattern: terms.client), Int64(terms.prefetch), Int64(terms.priority), terms.isExclusive ? 1 : 0)
+        switch terms.start {
+        case .next: put(0)
+        case .last: put(1)
+        case .offset(let offset): put(2, offset)
+        case .time(let time): put(3, time.milliseconds)
+        }
+    }
+
+    private mutating func put(_ entry: QueuedMessage) {
+        put(entry.id)
+        put(bytes: entry.message.envelope, entry.message.body)
+        put(counts: entry.returnCount, entry.isInDoubt ? 1 : 0)
+    }
+
+    private mutating func put(_ event: QueueEvent) {
+        switch event {
+        case .detached: put(0)
+        case .appended(let number, let verdict):
+            put(1, number)
+            put(verdict)
+        case .deliver(let consumer, let client, let entry):
+            put(2, consumer, Int64(bitPattern: client))
+            put(entry)
+        case .answer(let number, let answer):
+            put(3, number)
+            put(counts: answer.readyCount, answer.consumerCount)
+            put(answer.start, answer.refusal?.rawValue ?? 0, answer.entry == nil ? 0 : 1)
+            if let entry = answer.entry { put(entry) }
+        case .stored(let count): put(4, Int64(count))
+        }
+    }
+
+    private mutating func put(_ verdict: AppendVerdict) {
+        switch verdict {
+        case .stored: put(0)
+        case .full(let fitting):
+            put(counts: 1, fitting.count)
+            for index in fitting { put(counts: index) }
+        case .again: put(2)
+        case .noDisk: put(3)
+        case .failed: put(4)
+        }
+    }
+}

@@ -1,0 +1,106 @@
+// A message, and the record that it is in the log of a queue. The value of the record is the body, and its key the routing key. Its header
+// `amqp` has the rest:
+//
+//     exchange (short string) | number of keys (1) | keys (short strings) | flags and properties, as in a content header
+//
+// A record without that header is from a client of Kafka. Its headers are texts of the message, which is persistent.
+
+import Basics
+import Bytes
+import Records
+
+final class Message: Sendable {
+    /// A time to live that a clock can count: ten years.
+    static let millisecondsMax = 315_360_000_000
+    private static let headerName = "amqp"
+    /// What the headers of a record from Kafka may weigh: they must fit into one frame. Further ones are left out.
+    private static let foreignHeadersMax = 100_000
+
+    /// Where it was published.
+    let exchange: Name
+    /// The key of the publish, then those of the header CC. Those of BCC are not kept. Never empty.
+    let keys: [Name]
+    /// As they are sent.
+    let properties: ByteSlice
+    let body: ByteSlice
+    let priority: Int?
+    /// Milliseconds after its arrival in a queue at which it expires.
+    let timeToLive: Int?
+
+    init(exchange: Name, keys: [Name], _ properties: Properties, body: ByteSlice, timeToLive: Int? = nil) {
+        (self.exchange, self.keys, self.properties, self.body) = (exchange, keys, properties.encoded, body)
+        priority = properties.priority
+        self.timeToLive = (timeToLive ?? properties[.expiration].flatMap { Int($0.description) }).map {
+            min($0, Message.millisecondsMax)
+        }
+    }
+
+    /// Nil if `envelope` is none.
+    convenience init?(envelope: ByteSlice, body: ByteSlice) {
+        var reader = FieldReader(envelope)
+        guard let exchange = try? reader.name(), let count = try? reader.integer(UInt8.self), count > 0,
+            let keys = try? (0..<count).map({ _ in try reader.name() }), let properties = try? Properties(reader.rest)
+        else { return nil }
+        self.init(exchange: exchange, keys: keys, properties, body: body)
+    }
+
+    /// The message that a record of the queue `name` is.
+    static func of(_ record: Record, in name: Name) -> Message {
+        let (headers, body) = (record.headers, record.value ?? .empty)
+        if let own = headers.last(where: { $0.key == headerName })?.value, let message = Message(envelope: own, body: body) {
+            return message
+        }
+        var (fields, weight) = ([FieldTable.Field](), 0)
+        for header in headers {
+            let added = 6 + header.key.utf8.count + (header.value?.count ?? 0)
+            guard weight + added <= foreignHeadersMax else { continue }
+            weight += added
+            fields.append(FieldTable.Field(name: Name(cutting: header.key), value: header.value.map { .text($0.array) } ?? .void))
+        }
+        var properties = Properties()
+        (properties.headers, properties[.deliveryMode]) = (fields.isEmpty ? nil : FieldTable(fields), Name([2]))
+        let lifetime = RecordTraits(record).expiry.map { Int($0.milliseconds - record.timestamp.milliseconds) }
+        return Message(exchange: "", keys: [name], properties, body: body, timeToLive: lifetime)
+    }
+
+    /// All but the body.
+    var envelope: ByteSlice {
+        var writer = ByteWriter(capacity: 64 + properties.count)
+        writer.write(name: exchange)
+        writer.writeInteger(UInt8(clamping: keys.count))
+        for key in keys { writer.write(name: key) }
+        writer.write(properties)
+        return writer.finishSlice()
+    }
+
+    /// About what it takes in memory, and at least what it takes in a batch.
+    var weight: Int { 512 + properties.count + body.count + keys.reduce(0) { $0 + 48 + 2 * $1.bytes.count } }
+
+    func append(to builder: inout RecordBatchBuilder, at time: Timestamp) {
+        builder.append(
+            timestamp: time, key: ByteSlice(keys[0].bytes), value: body,
+            headers: [RecordHeader(key: Message.headerName, value: envelope)])
+    }
+}
+
+/// What a queue must know of a message to take it back.
+struct MessageMark: Sendable {
+    /// Its place in the queue: in a log, its offset.
+    let id: Int64
+    let bodyCount: Int
+    let priority: Int?
+}
+
+/// A message in one queue.
+struct QueuedMessage: Sendable {
+    let id: Int64
+    let message: Message
+    var arrival = Timestamp.none
+    /// How often it has come back from a consumer.
+    var returnCount = 0
+    /// A former leader of the queue may have delivered it.
+    var isInDoubt = false
+
+    var mark: MessageMark { MessageMark(id: id, bodyCount: message.body.count, priority: message.priority) }
+    var isRedelivered: Bool { returnCount > 0 || isInDoubt }
+}

@@ -1,0 +1,84 @@
+// Changes of AMQP's definitions. Brokers know what they mean; the controller only puts the changes of all brokers in one order:
+//
+//     set        gives a key its value
+//     append     does so unless it has one
+//     delete     removes the key
+//     subtract   does so if it has this value
+
+package import Basics
+import ClusterImage
+import Configuration
+import WireProtocol
+
+extension Controller {
+    /// Decides changes of definitions: all of them, or none. A resource with a name asks for the topic of a queue, with these settings.
+    package mutating func changeDefinitions(_ resource: ResourceChange, limits: [NodeId: Int]) -> Decision<ResourceResult> {
+        var decision = Decision(reply: ResourceResult(type: resource.type, name: resource.name, code: .none, message: nil))
+        do throws(ApiError) {
+            // Voters of Apache Kafka leave unknown keys out of their snapshots.
+            if let gap = featureGaps[.topicSettings], resource.changes.contains(where: { [.set, .append].contains($0.operation) }) {
+                throw ApiError(.policyViolation, "nothing can be declared until \(gap.end): not all nodes would keep it")
+            }
+            decision.records = try resource.name.isEmpty ? records(resource.changes) : createQueue(resource, limits)
+            if let error = decision.sizeError() { throw error }
+        } catch {
+            (decision.records, decision.reply.code, decision.reply.message) = ([], error.code, error.message)
+        }
+        return decision
+    }
+
+    private func records(_ changes: [ConfigurationChange]) throws(ApiError) -> [VersionedRecord] {
+        var (records, changed) = ([VersionedRecord](), [String: String?]())
+        for change in changes {
+            guard change.key != DefinitionShard.topicKey else {
+                if changed.updateValue(nil, forKey: change.value ?? "") == nil { records += try deleteQueue(change.value) }
+                continue
+            }
+            guard max(change.key.utf8.count, change.value?.utf8.count ?? 0) <= Int(Int16.max) else {
+                throw ApiError(.invalidConfig, "a definition may have \(Int16.max) bytes: give it fewer arguments")
+            }
+            let before = changed[change.key] ?? image.amqpDefinition(change.key)
+            let after: String? =
+                switch change.operation {
+                case .set: change.value
+                case .append: before ?? change.value
+                case .delete: nil
+                case .subtract: before == change.value ? nil : before
+                case nil: throw ApiError(.invalidRequest)
+                }
+            guard after != before else { continue }
+            changed[change.key] = .some(after)
+            records.append(Controller.configRecord(.group, DefinitionShard.name(for: change.key), change.key, after))
+        }
+        return records
+    }
+
+    /// It is no error if the topic exists: the broker then looks whether that is the queue which it wants.
+    private mutating func createQueue(_ resource: ResourceChange, _ limits: [NodeId: Int]) throws(ApiError) -> [VersionedRecord] {
+        guard image.topicIds[resource.name] == nil else { return [] }
+        var settings = resource.changes.map { ($0.key, $0.value) }
+        guard settings.contains(where: { $0.0 == QueueConfiguration.declarationKey }) else { throw ApiError(.invalidRequest) }
+        var topic = CreateTopicsRequest.CreatableTopic()
+        (topic.name, topic.numPartitions, topic.replicationFactor) = (resource.name, 1, -1)
+        // Clients of AMQP cannot ask for replicas, and expect that a queue outlives a node.
+        if node.origin(of: "default.replication.factor") == .defaultValue {
+            let count = image.brokers.values.count { $0.knowsQueues && !$0.isShuttingDown && !$0.isCordoned }
+            topic.replicationFactor = Int16(min(max(count, 1), 3))
+            if count >= 3, layers(topic: [:])["min.insync.replicas"] == "1" { settings.append(("min.insync.replicas", "2")) }
+        }
+        topic.configs = settings.map { key, value in CreateTopicsRequest.CreatableTopicConfig { ($0.name, $0.value) = (key, value) } }
+        let decision = createTopics(CreateTopicsRequest { $0.topics = [topic] }, limits: limits)
+        if let result = decision.reply.topics.first, result.errorCode.isError { throw ApiError(result.errorCode, result.errorMessage) }
+        return decision.records
+    }
+
+    private func deleteQueue(_ id: String?) throws(ApiError) -> [VersionedRecord] {
+        guard let topic = id.flatMap({ Uuid($0) }).flatMap({ image.topics[$0] }) else { return [] }
+        guard queue(topic.name).isQueue || queue(topic.name).isDeclared else { throw ApiError(.invalidRequest) }
+        let decision = deleteTopics(DeleteTopicsRequest { $0.topicNames = [topic.name] })
+        if let result = decision.reply.responses.first, result.errorCode.isError {
+            throw ApiError(result.errorCode, result.errorMessage)
+        }
+        return decision.records
+    }
+}
