@@ -108,10 +108,10 @@ package final class CoordinatorDriver<Core: CoordinatorCore> {
     /// Applies the newer view of the loop: creates coordinators for partitions that this node leads now, and drops those of others.
     package func updateView() {
         let led = ledPartitions()
-        for (number, context) in contexts.sorted(by: { $0.key < $1.key }) {
-            let leadsStill = led[number].map { $0.replica === context.replica && $0.epoch == context.epoch } ?? false
-            if !leadsStill { unload(context) }
+        let lost = contexts.values.filter { context in
+            led[context.partition].map { $0.replica !== context.replica || $0.epoch != context.epoch } ?? true
         }
+        for context in lost.sorted(by: { $0.partition < $1.partition }) { unload(context) }
         guard !isClosed else { return }
         for (number, leadership) in led.sorted(by: { $0.key < $1.key }) {
             if let context = contexts[number] { applyView(context) } else { begin(number, leadership.replica, leadership.epoch) }

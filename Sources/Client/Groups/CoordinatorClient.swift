@@ -35,6 +35,13 @@ package final class CoordinatorClient {
         probes = BrokerChannels(client.loop, client.environment, client.settings)
     }
 
+    /// Makes a client for another key that uses the connections of `other`, and works until that is closed. Their requests wait for
+    /// each other.
+    package init(beside other: CoordinatorClient, key: String) {
+        (client, kind, channels, probes) = (other.client, other.kind, other.channels, other.probes)
+        self.key = key
+    }
+
     package func close() {
         isClosed = true
         channels.close()

@@ -84,10 +84,12 @@ struct QueueCreation {
     private func run() throws -> Int32 {
         let listed: [ListedGroup]? = try? session.admin { $0.listGroups(completion: $1) }
         let groups = Set((listed ?? []).map(\.id))
-        for name in arguments.positional {
-            let topic = name.hasPrefix(QueueReport.prefix) ? name : QueueReport.prefix + name
+        let topics = arguments.positional.map { $0.hasPrefix(QueueReport.prefix) ? $0 : QueueReport.prefix + $0 }
+        let first = session.link(to: topics[0])
+        defer { first.confinement.post { first.value.close() } }
+        for (name, topic) in zip(arguments.positional, topics) {
             if try QueueReport.queues(among: [topic], session).isEmpty {
-                try create(topic, hasGroup: groups.contains(topic))
+                try create(topic, link(to: topic, beside: first), hasGroup: groups.contains(topic))
                 session.printDiagnostic(
                     "created queue \(QueueReport.name(ofTopic: topic)); its topic and its share group are \(topic)")
             } else if arguments.has("--if-not-exists") {
@@ -99,8 +101,13 @@ struct QueueCreation {
         return 0
     }
 
+    /// One connection to each coordinator serves all queues.
+    private func link(to group: String, beside other: Confined<CoordinatorClient>) -> Confined<CoordinatorClient> {
+        session.call { _, done in done(Confined(CoordinatorClient(beside: other.value, key: group), to: other.confinement)) }
+    }
+
     /// Whatever can be refused is checked before anything is made.
-    private func create(_ topic: String, hasGroup: Bool) throws {
+    private func create(_ topic: String, _ link: Confined<CoordinatorClient>, hasGroup: Bool) throws {
         var settings = groupSettings
         let letters = QueueCreation.letterTopic(of: topic)
         if arguments.has("--dead-letters") {
@@ -108,8 +115,6 @@ struct QueueCreation {
             }
         }
         let changes = settings.sorted { $0.key < $1.key }.map { ConfigChange($0.key, .set, $0.value) }
-        let link = session.link(to: topic)
-        defer { link.confinement.post { link.value.close() } }
         if hasGroup { try checkIsFree(topic, link) }
         if !changes.isEmpty {
             try session.admin { $0.alterConfigs(.group(topic), changes, validateOnly: true, completion: $1) }
