@@ -59,10 +59,11 @@ extension LocalReplicas {
     }
 
     func configuration(of topic: TopicImage, _ image: ClusterImage) -> TopicConfiguration {
-        TopicConfiguration(
+        let layers = RecentConfigurations.Layers(
             topic: image.configuration(.topic, topic.name),
             brokerDynamic: image.configuration(.broker, String(node.nodeId)),
-            clusterDynamic: image.configuration(.broker, ""), node: node)
+            clusterDynamic: image.configuration(.broker, ""))
+        return recentConfigurations.withLock { $0.configuration(of: layers, node: node) }
     }
 
     /// Opens a log in `folder`. One that cannot be opened is quarantined.

@@ -18,7 +18,7 @@ extension LocalReplicas {
         var hasStrays = false
         for folder in folders where !folder.health.isOffline {
             do throws(StorageError) {
-                for id in try folder.partitions() where id != MetadataStore.partition {
+                for id in try folder.partitions() where id != MetadataStore.partition && !isOpen(id, in: folder, of: image) {
                     hasStrays = renameStray(id, folder.directory(of: id), folder, unlessIn: image) || hasStrays
                 }
                 for (id, copy) in try folder.futures() where future(of: id)?.future.log.directory != copy {
@@ -30,6 +30,12 @@ extension LocalReplicas {
             }
         }
         if hasStrays { forgetCheckpoints() }
+    }
+
+    /// Whether the log in `folder` is open, and is a replica that `image` has on this node. Its topic id is known without a read then.
+    private func isOpen(_ id: TopicPartition, in folder: LogFolder, of image: ClusterImage) -> Bool {
+        guard let open = state.withLock({ $0.replicas[id] }), open.folder === folder else { return false }
+        return image.topics[open.partition.topicId]?.partitions[id.partition]?.replicas.contains(localId) == true
     }
 
     private func renameStray(

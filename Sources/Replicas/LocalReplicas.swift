@@ -93,6 +93,7 @@ package final class LocalReplicas: Sendable {
     let hasQueues = Atomic(false)
     /// For each queue its active segment, and since when that has had deleted records.
     let staleSegments = Mutex<[Uuid: (base: Offset, since: Instant)]>([:])
+    let recentConfigurations = Mutex(RecentConfigurations())
 
     package init(
         folders: [LogFolder], directoryIds: [Uuid], unopened: [String], metadata: PartitionLog,

@@ -88,6 +88,11 @@ enum SegmentSwap {
         _ = try plan(directory, fileSystem)
     }
 
+    /// Whether `name` may be a file of an interrupted replacement. Without one `recover` has nothing to do.
+    static func mayBeUnfinished(_ name: String) -> Bool {
+        name.hasSuffix(SegmentFiles.cleanedSuffix) || name.hasSuffix(SegmentFiles.swapSuffix)
+    }
+
     /// Finishes or undoes interrupted replacements. To be called before the log is loaded.
     static func recover(_ directory: String, _ fileSystem: any FileSystem) throws(StorageError) {
         guard let plan = try plan(directory, fileSystem) else { return }

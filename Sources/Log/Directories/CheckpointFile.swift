@@ -49,14 +49,15 @@ package enum CheckpointFile {
         _ path: String, fieldCount: Int, _ fileSystem: any FileSystem
     ) throws(StorageError) -> [[Substring]]? {
         guard let content = try content(path, fileSystem) else { return nil }
-        let lines = content.string.split(separator: "\n", omittingEmptySubsequences: false)
-        guard lines.count >= 2, lines[0] == "0" else {
+        // A split of bytes is many times faster than one of characters.
+        let lines = content.string.utf8.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
+        guard lines.count >= 2, Substring(lines[0]) == "0" else {
             throw .malformed(path: path, reason: "the file is not a checkpoint of version 0")
         }
-        guard let count = Int(lines[1]), count >= 0, count <= lines.count - 2 else {
+        guard let count = Int(Substring(lines[1])), count >= 0, count <= lines.count - 2 else {
             throw .malformed(path: path, reason: "the file has fewer entries than its second line says")
         }
-        let entries = lines[2..<count + 2].map { $0.split(separator: " ") }
+        let entries = lines[2..<count + 2].map { line in line.split(separator: UInt8(ascii: " ")).map { Substring($0) } }
         guard entries.allSatisfy({ $0.count == fieldCount }) else {
             throw .malformed(path: path, reason: "an entry does not have \(fieldCount) fields")
         }

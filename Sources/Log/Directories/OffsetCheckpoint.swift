@@ -40,7 +40,7 @@ package struct OffsetCheckpoint: Hashable, Sendable {
 
     // MARK: File
 
-    private static let separator: Character = ":"
+    private static let separator: Unicode.Scalar = ":"
 
     /// Reads the checkpoint at `path`; nil if there is none. Throws `.malformed` if it cannot be read.
     package init?(reading path: String, _ fileSystem: any FileSystem) throws(StorageError) {
@@ -62,10 +62,11 @@ package struct OffsetCheckpoint: Hashable, Sendable {
 
     /// Splits `orders:81GDrX5ARUeXAvIvU88V0Q`; nil for the name of a topic.
     private static func topicId(in field: Substring) -> (topic: String, id: Uuid)? {
-        guard let colon = field.lastIndex(of: separator), let id = Uuid(String(field[field.index(after: colon)...])) else {
-            return nil
-        }
-        return (String(field[..<colon]), id)
+        let bytes = field.utf8
+        guard let colon = bytes.lastIndex(of: UInt8(ascii: separator)),
+            let id = Uuid(String(Substring(bytes[bytes.index(after: colon)...])))
+        else { return nil }
+        return (String(Substring(bytes[..<colon])), id)
     }
 
     /// Replaces the checkpoint `name` in `directory`. The entries are sorted.

@@ -81,7 +81,6 @@ package struct LogLoader {
     package mutating func load(
         startOffset checkpointedStart: Offset = .zero, highWatermark: Offset? = nil
     ) throws(StorageError) -> PartitionLog {
-        try SegmentSwap.recover(directory, fileSystem)
         var files = try segmentFiles()
         // Only committed records are deleted, so the log start offset is never above the high watermark.
         let isImpossible = highWatermark.map { checkpointedStart > max($0, recoveryPoint) } ?? false
@@ -158,8 +157,16 @@ package struct LogLoader {
         var withAborted: Set<Offset> = []
     }
 
-    private mutating func segmentFiles() throws(StorageError) -> Found {
+    /// Lists the partition directory as it is after interrupted replacements of segments were finished.
+    private func recoveredEntries() throws(StorageError) -> [DirectoryEntry] {
         let entries = try fileSystem.storage.entries(directory)
+        guard entries.contains(where: { SegmentSwap.mayBeUnfinished($0.name) }) else { return entries }
+        try SegmentSwap.recover(directory, fileSystem)
+        return try fileSystem.storage.entries(directory)
+    }
+
+    private mutating func segmentFiles() throws(StorageError) -> Found {
+        let entries = try recoveredEntries()
         var found = Found()
         var kinds: [Offset: Set<SegmentFileKind>] = [:]
         for entry in entries where !entry.isDirectory {
@@ -243,7 +250,8 @@ package struct LogLoader {
         let (file, size) = try fileSystem.storage.openWithSize(path, .update)
         var offsets = OffsetIndex()
         var times = TimeIndex()
-        if isDurable, indexed.contains(base) {
+        // No entry of an index can point into an empty segment.
+        if isDurable, indexed.contains(base), size > 0 {
             offsets = OffsetIndex(decoding: try index(base, .offsetIndex))
             times = TimeIndex(decoding: try index(base, .timeIndex))
         }

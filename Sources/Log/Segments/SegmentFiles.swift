@@ -37,9 +37,9 @@ package enum SegmentFiles {
 
     /// Returns the base offset and kind of a file; nil for other names, such as those with a suffix.
     package static func parse(_ name: String) -> (base: Offset, kind: SegmentFileKind)? {
-        let parts = name.split(separator: ".", omittingEmptySubsequences: false)
-        guard parts.count == 2, parts[0].utf8.count == 20, let kind = SegmentFileKind(rawValue: String(parts[1])),
-            let base = Int64(parts[0]).map({ Offset($0) }), bases.contains(base)
+        let (digits, rest) = (name.utf8.prefix(20), name.utf8.dropFirst(20))
+        guard rest.first == UInt8(ascii: "."), let kind = SegmentFileKind(rawValue: String(Substring(rest.dropFirst()))),
+            let base = Int64(Substring(digits)).map({ Offset($0) }), bases.contains(base)
         else { return nil }
         return (base, kind)
     }

@@ -74,7 +74,8 @@ package struct RealFileSystem: FileSystem {
             guard result == 1, let text = unsafe name else { break }
             found.append(DirectoryEntry(name: unsafe String(cString: text), isDirectory: isDirectory != 0))
         }
-        return found.sorted { $0.name.utf8.lexicographicallyPrecedes($1.name.utf8) }
+        // Safety: both texts live during the call.
+        return found.sorted { unsafe strcmp($0.name, $1.name) < 0 }
     }
 
     package func attributes(_ path: String) throws(FileError) -> FileAttributes? {
