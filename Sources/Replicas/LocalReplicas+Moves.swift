@@ -337,7 +337,7 @@ extension LocalReplicas {
     func resumeMoves(_ image: ClusterImage) throws(StorageError) {
         for folder in folders {
             try takingOfflineAtStart(folder) { () throws(StorageError) in
-                let found = try folder.futures()
+                let found = try folder.listing().futures
                 guard !found.isEmpty else { return }
                 let checkpoints = try folder.readCheckpoints { image.topic(named: $0)?.id }
                 for (id, directory) in found { try self.resume(id, directory, folder, image, checkpoints) }

@@ -13,33 +13,33 @@ extension LocalReplicas {
     /// Opens all logs in the log directories that the metadata name. Others are logged and not touched.
     package func loadAll(_ image: ClusterImage) throws(StorageError) {
         var loaded: [(folder: LogFolder, checkpoints: LogFolder.Checkpoints)] = []
+        var hasFutures = false
         for folder in folders {
             try takingOfflineAtStart(folder) { () throws(StorageError) in
-                loaded.append((folder, try self.loadAll(of: folder, image)))
+                let checkpoints = try folder.readCheckpoints { image.topic(named: $0)?.id }
+                for file in checkpoints.unreadable { try self.keep(file, of: folder) }
+                let listing = try folder.listing()
+                hasFutures = hasFutures || !listing.futures.isEmpty
+                self.loadAll(listing, of: folder, image, checkpoints)
+                loaded.append((folder, checkpoints))
             }
         }
         findMissingFolders(loaded, image)
         suspectOldDirectories()
-        try resumeMoves(image)
+        if hasFutures { try resumeMoves(image) }
     }
 
-    private func loadAll(of folder: LogFolder, _ image: ClusterImage) throws(StorageError) -> LogFolder.Checkpoints {
-        let checkpoints = try folder.readCheckpoints { image.topic(named: $0)?.id }
-        for file in checkpoints.unreadable { try keep(file, of: folder) }
-        for path in try folder.retired() { maintenance.remove(folder: path, after: .zero) }
-        let partitions = try folder.partitions().filter { $0 != MetadataStore.partition }
-        var configurations: [String: TopicConfiguration] = [:]
-        for name in Set(partitions.map(\.topic)) {
-            configurations[name] = image.topic(named: name).map { configuration(of: $0, image) }
-        }
-        let known = configurations
+    private func loadAll(
+        _ listing: LogFolder.Listing, of folder: LogFolder, _ image: ClusterImage, _ checkpoints: LogFolder.Checkpoints
+    ) {
+        for path in listing.retired { maintenance.remove(folder: path, after: .zero) }
+        let partitions = listing.partitions.filter { $0 != MetadataStore.partition }
         progress.addLogs(partitions.count)
         environment.pool.forEach(partitions.count) { [self] index in
             defer { progress.openedLog() }
             let id = partitions[index]
-            load(id, image, folder, checkpoints, known[id.topic])
+            load(id, image, folder, checkpoints, image.topic(named: id.topic).map { configuration(of: $0, image) })
         }
-        return checkpoints
     }
 
     /// Renames a checkpoint that cannot be read, and names it in the log. `clearCleanShutdownMarkers` writes a new one.

@@ -18,10 +18,13 @@ extension LocalReplicas {
         var hasStrays = false
         for folder in folders where !folder.health.isOffline {
             do throws(StorageError) {
-                for id in try folder.partitions() where id != MetadataStore.partition && !isOpen(id, in: folder, of: image) {
+                let listing = try folder.listing()
+                for id in listing.partitions where id != MetadataStore.partition && !isOpen(id, in: folder, of: image) {
                     hasStrays = renameStray(id, folder.directory(of: id), folder, unlessIn: image) || hasStrays
                 }
-                for (id, copy) in try folder.futures() where future(of: id)?.future.log.directory != copy {
+                // The copy of a stray was dropped with it.
+                let futures = listing.futures.isEmpty ? [] : try folder.listing().futures
+                for (id, copy) in futures where future(of: id)?.future.log.directory != copy {
                     _ = renameStray(id, copy, folder, unlessIn: image)
                 }
             } catch {

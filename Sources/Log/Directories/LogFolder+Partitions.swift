@@ -86,12 +86,6 @@ extension LogFolder {
         return target
     }
 
-    /// The directories of deleted partitions that are not removed yet.
-    package func retired() throws(StorageError) -> [String] {
-        let entries = try fileSystem.storage.entries(path)
-        return entries.filter { $0.isDirectory && $0.name.hasSuffix(LogFolder.deletedSuffix) }.map { path + "/" + $0.name }
-    }
-
     /// Renames a partition directory, and syncs the log directory.
     package func rename(_ source: String, to target: String) throws(StorageError) {
         try fileSystem.storage.rename(source, to: target)
@@ -133,14 +127,33 @@ extension LogFolder {
         try fileSystem.storage.remove(copy + "/" + LogFolder.completeName)
     }
 
-    /// The future replicas in this log directory.
-    package func futures() throws(StorageError) -> [(partition: TopicPartition, path: String)] {
-        let entries = try fileSystem.storage.entries(path)
-        return entries.filter { $0.isDirectory && $0.name.hasSuffix(LogFolder.futureSuffix) }.compactMap { entry in
-            guard let dot = entry.name.lastIndex(of: "."),
-                let partition = LogFolder.partition(named: String(entry.name[..<dot]))
-            else { return nil }
-            return (partition, path + "/" + entry.name)
+    // MARK: Listing
+
+    /// The directories in a log directory, by their kind.
+    package struct Listing: Sendable {
+        /// Sorted.
+        package var partitions: [TopicPartition] = []
+        /// The paths of deleted partitions that are not removed yet.
+        package var retired: [String] = []
+        package var futures: [(partition: TopicPartition, path: String)] = []
+    }
+
+    /// Reads the log directory once for all kinds.
+    package func listing() throws(StorageError) -> Listing {
+        var found = Listing()
+        for entry in try fileSystem.storage.entries(path) where entry.isDirectory {
+            let name = entry.name
+            if let partition = LogFolder.partition(named: name) {
+                found.partitions.append(partition)
+            } else if name.hasSuffix(LogFolder.deletedSuffix) {
+                found.retired.append(path + "/" + name)
+            } else if name.hasSuffix(LogFolder.futureSuffix), let dot = name.lastIndex(of: "."),
+                let partition = LogFolder.partition(named: String(name[..<dot]))
+            {
+                found.futures.append((partition, path + "/" + name))
+            }
         }
+        found.partitions.sort()
+        return found
     }
 }

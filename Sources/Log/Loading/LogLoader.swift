@@ -97,7 +97,7 @@ package struct LogLoader {
                 producers = try replayProducers(files.snapshots, segments: segments, end: base)
             }
             if let producers, !segments.isEmpty, !files.snapshots.contains(base) { missing.append((base, producers)) }
-            let loaded = try loadSegment(base, next: next, isDurable: isTrusted, files.indexed)
+            let loaded = try loadSegment(base, next: next, isDurable: isTrusted, files)
             segments.append(loaded.segment)
             tail = loaded.tail
             opening?.openedSegment()
@@ -237,10 +237,10 @@ package struct LogLoader {
     }
 
     private mutating func loadSegment(
-        _ base: Offset, next: Offset?, isDurable: Bool, _ indexed: Set<Offset>
+        _ base: Offset, next: Offset?, isDurable: Bool, _ files: Found
     ) throws(StorageError) -> Loaded {
         let path = directory + "/" + SegmentFiles.name(base, .log)
-        if isDurable, let next, indexed.contains(base) {
+        if isDurable, let next, files.indexed.contains(base) {
             let found = try fileSystem.storage.attributes(path)
             let segment = Segment(
                 sealedAt: found?.size ?? 0, base: base, in: LocalSegmentStore(directory: directory, fileSystem: fileSystem),
@@ -251,11 +251,12 @@ package struct LogLoader {
         var offsets = OffsetIndex()
         var times = TimeIndex()
         // No entry of an index can point into an empty segment.
-        if isDurable, indexed.contains(base), size > 0 {
+        if isDurable, files.indexed.contains(base), size > 0 {
             offsets = OffsetIndex(decoding: try index(base, .offsetIndex))
             times = TimeIndex(decoding: try index(base, .timeIndex))
         }
-        return try scan(file, base: base, size: size, sealedBefore: next, isDurable: isDurable, &offsets, &times)
+        var aborted = isDurable && files.withAborted.contains(base) ? try decodeAborted(base) : []
+        return try scan(file, base: base, size: size, sealedBefore: next, isDurable: isDurable, &offsets, &times, &aborted)
     }
 
     private func index(_ base: Offset, _ kind: SegmentFileKind) throws(StorageError) -> ByteSlice {
@@ -265,9 +266,8 @@ package struct LogLoader {
     /// Reads the batches after the last index entry, or all if there are no indexes.
     private mutating func scan(
         _ file: any File, base: Offset, size: Int, sealedBefore next: Offset?, isDurable: Bool,
-        _ offsets: inout OffsetIndex, _ times: inout TimeIndex
+        _ offsets: inout OffsetIndex, _ times: inout TimeIndex, _ aborted: inout [AbortedTransaction]
     ) throws(StorageError) -> Loaded {
-        var aborted = isDurable ? try decodeAborted(base) : []
         var tail = LogTail(at: base)
         try tail.resume(behind: &offsets, &times, file: file, fileSize: size)
         let foundSize = tail.segmentSize
