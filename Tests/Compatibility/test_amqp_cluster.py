@@ -1,0 +1,453 @@
+"""Clients of RabbitMQ on three nodes: each broker serves each queue, and queues keep their word when nodes die."""
+import collections
+import contextlib
+import itertools
+import os
+import random
+import threading
+import time
+
+import pika
+import pytest
+from confluent_kafka.admin import AdminClient
+from pika.exceptions import AMQPError, ChannelClosedByBroker
+
+from chaos_cluster import Cluster
+from conftest import FULL, free_port, go_on, pause, until
+
+pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
+
+STORM_SECONDS = float(os.environ.get("MARTLET_STORM_SECONDS", 1200 if FULL else 12))
+REPLY_TO = "amq.rabbitmq.reply-to"
+
+Delivery = collections.namedtuple("Delivery", "body method properties")
+
+
+def address(node):
+    # Without heartbeats: a test attends to one connection at a time.
+    return pika.ConnectionParameters("127.0.0.1", node.amqp_port, heartbeat=0, socket_timeout=60, stack_timeout=90)
+
+
+class AmqpCluster(Cluster):
+    def __init__(self, folder, has_links):
+        super().__init__(folder, has_links)
+        self.connections = []
+        for node in self.nodes:
+            node.amqp_port = free_port()
+            node.settings |= {"martlet.amqp.listeners": f"AMQP://127.0.0.1:{node.amqp_port}",
+                              "share.coordinator.state.topic.num.partitions": 3}
+
+    def channel(self, node):
+        """A channel with confirms, on a connection of its own."""
+        self.connections.append(pika.BlockingConnection(address(node)))
+        channel = self.connections[-1].channel()
+        channel.confirm_delivery()
+        return channel
+
+    def declare(self, queue, **arguments):
+        """Makes a durable queue; answers its leader, then the other nodes."""
+        arguments = {f"x-{key}".replace("_", "-"): value for key, value in arguments.items()}
+        self.channel(self.nodes[0]).queue_declare(queue, durable=True, arguments=arguments)
+        self.settle()
+        admin, topic = AdminClient({"bootstrap.servers": self.servers, "log_level": 0}), f"queue.{queue}"
+        partition = until(lambda: admin.list_topics(timeout=60).topics.get(topic)).partitions[0]
+        assert len(partition.replicas) == 3
+        return sorted(self.nodes, key=lambda node: node.number != partition.leader)
+
+    def revive(self):
+        for node in self.nodes:
+            if not node.running():
+                node.start()
+        self.settle()
+
+    def hang_up(self):
+        while self.connections:
+            with contextlib.suppress(AMQPError):
+                self.connections.pop().close()
+
+
+@pytest.fixture(scope="module")
+def shared_cluster(tmp_path_factory):
+    made = AmqpCluster(tmp_path_factory.mktemp("amqp"), has_links=False)
+    yield made
+    made.end()
+
+
+@pytest.fixture
+def cluster(shared_cluster):
+    shared_cluster.revive()
+    yield shared_cluster
+    shared_cluster.hang_up()
+
+
+def kill(node):
+    node.kill()
+
+
+def stop(node):
+    node.process.terminate()
+    assert node.process.wait(timeout=120) == 0, node.log.read_text()
+
+
+def numbers(*bounds):
+    return [str(number) for number in range(*bounds)]
+
+
+def publish(channel, key, bodies, exchange="", **properties):
+    """Returns when all are confirmed; raises if one was refused or had no queue."""
+    for body in bodies:
+        channel.basic_publish(exchange, key, body, pika.BasicProperties(delivery_mode=2, **properties), mandatory=True)
+
+
+def refusal(call, *arguments, **options):
+    """The code with which the broker closes the channel, if it does."""
+    try:
+        call(*arguments, **options)
+    except ChannelClosedByBroker as error:
+        return error.reply_code
+
+
+class Consumer:
+    def __init__(self, channel, queue, prefetch=0, **options):
+        self.channel, self.got, self.is_cancelled = channel, [], False
+        channel.basic_qos(prefetch_count=prefetch)
+        channel.add_on_cancel_callback(lambda _: setattr(self, "is_cancelled", True))
+        channel.basic_consume(queue, self._note, **options)
+
+    def _note(self, _, method, properties, body):
+        self.got.append(Delivery(body.decode(), method, properties))
+
+    def wait(self, condition):
+        until(lambda: self.channel.connection.process_data_events(0.01) or condition())
+
+    def bodies(self, count):
+        """Those of all deliveries so far, when there are at least `count`."""
+        self.wait(lambda: len(self.got) >= count or self.is_cancelled)
+        assert not self.is_cancelled
+        return [delivery.body for delivery in self.got]
+
+    def acknowledge(self):
+        self.channel.basic_ack(self.got[-1].method.delivery_tag, multiple=True)
+
+
+def test_every_broker_serves_every_queue(cluster):
+    cluster.declare("everywhere")
+    channels = [cluster.channel(node) for node in cluster.nodes]
+    for writer, reader in itertools.product(channels, repeat=2):
+        publish(writer, "everywhere", numbers(4))
+        assert reader.queue_declare("everywhere", durable=True).method.message_count == 4
+        method, _, body = reader.basic_get("everywhere", auto_ack=True)
+        assert (body, method.message_count, method.redelivered) == (b"0", 3, False)
+        consumer = Consumer(reader.connection.channel(), "everywhere")
+        assert consumer.bodies(3) == numbers(1, 4)
+        assert writer.queue_declare("everywhere", passive=True).method.consumer_count == 1
+        consumer.acknowledge()
+        consumer.channel.close()
+        until(lambda: writer.queue_declare("everywhere", passive=True).method.consumer_count == 0)
+
+    publish(channels[0], "everywhere", numbers(2))
+    consumer = Consumer(cluster.channel(cluster.nodes[0]), "everywhere", prefetch=1)
+    assert consumer.bodies(1) == ["0"]
+    assert channels[1].queue_purge("everywhere").method.message_count == 1
+    channels[2].queue_delete("everywhere")
+    consumer.wait(lambda: consumer.is_cancelled)
+    assert [refusal(channel.queue_declare, "everywhere", passive=True) for channel in channels] == [404] * 3
+
+
+def test_a_publish_elsewhere_follows_a_binding_as_soon_as_it_is_answered(cluster):
+    channels = [cluster.channel(node) for node in cluster.nodes]
+    channels[0].exchange_declare("routes", "topic", durable=True)
+    channels[1].queue_declare("routed", durable=True)
+    for turn, (binder, writer) in enumerate(list(itertools.permutations(channels, 2)) * 2):
+        binder.queue_bind("routed", "routes", f"{turn}.*")
+        publish(writer, f"{turn}.bound", [str(turn)], "routes")
+        binder.queue_unbind("routed", "routes", f"{turn}.*")
+        with pytest.raises(pika.exceptions.UnroutableError):
+            publish(writer, f"{turn}.unbound", ["astray"], "routes")
+    assert Consumer(channels[2], "routed").bodies(12) == numbers(12)
+
+
+@pytest.mark.parametrize("name", ["", "mine"])
+def test_an_exclusive_queue_is_written_to_from_everywhere_and_read_by_its_owner(cluster, name):
+    home, *others = cluster.nodes
+    owner = cluster.channel(home)
+    queue = owner.queue_declare(name, exclusive=True).method.queue
+    consumer = Consumer(owner, queue, auto_ack=True)
+    for node in others:
+        publish(cluster.channel(node), queue, [str(node.number)])
+        assert refusal(cluster.channel(node).queue_declare, queue, passive=True) == 405
+        assert refusal(cluster.channel(node).basic_get, queue) == 405
+    assert consumer.bodies(2) == ["2", "3"]
+    owner.connection.close()
+    for node in others:
+        until(lambda: refusal(cluster.channel(node).queue_declare, queue, passive=True) == 404)
+
+
+def test_a_direct_reply_finds_its_way_from_another_broker(cluster):
+    cluster.declare("questions")
+    server = Consumer(cluster.channel(cluster.nodes[0]), "questions", auto_ack=True)
+    for asked, node in enumerate(cluster.nodes, 1):
+        client = Consumer(cluster.channel(node), REPLY_TO, auto_ack=True)
+        publish(client.channel, "questions", ["which?"], reply_to=REPLY_TO)
+        server.bodies(asked)
+        server.channel.basic_publish("", server.got[-1].properties.reply_to, f"answer {asked}")
+        assert client.bodies(1) == [f"answer {asked}"]
+
+
+def test_a_fanout_reaches_the_temporary_queues_of_all_brokers(cluster):
+    channels = [cluster.channel(node) for node in cluster.nodes]
+    channels[0].exchange_declare("news", "fanout")
+    consumers = []
+    for channel, node in zip(channels, cluster.nodes):
+        for name, kind in [("", "exclusive"), (f"news-{node.number}", "auto_delete")]:
+            queue = channel.queue_declare(name, **{kind: True}).method.queue
+            channel.queue_bind(queue, "news")
+            consumers.append(Consumer(channel, queue, auto_ack=True))
+    for number, channel in enumerate(channels):
+        publish(channel, "", [str(number)], "news")
+    assert [consumer.bodies(3) for consumer in consumers] == [numbers(3)] * 6
+
+
+@pytest.mark.parametrize("end", [kill, stop])
+def test_held_messages_stay_with_their_consumer_when_the_leader_goes(cluster, end):
+    queue = f"held-{end.__name__}"
+    leader, near, far = cluster.declare(queue)
+    writer = cluster.channel(far)
+    publish(writer, queue, numbers(10))
+    holder = Consumer(cluster.channel(near), queue, prefetch=5)
+    assert holder.bodies(5) == numbers(5)
+
+    end(leader)
+    publish(writer, queue, numbers(10, 15))
+    # The oldest go first: had the new leader taken the held ones back, they would be in front.
+    other = Consumer(cluster.channel(far), queue)
+    assert other.bodies(10) == numbers(5, 15)
+    other.acknowledge()
+    other.channel.close()
+
+    holder.acknowledge()
+    publish(writer, queue, ["15"])
+    assert holder.bodies(6) == [*numbers(5), "15"]
+    holder.channel.close()
+    last = Consumer(cluster.channel(far), queue)
+    assert last.bodies(1) == ["15"] and last.got[0].method.redelivered
+
+
+def test_what_the_clients_of_a_dead_broker_had_is_given_up(cluster):
+    _, victim, survivor = cluster.declare("orphans")
+    channel = cluster.channel(victim)
+    private = [channel.queue_declare(name, exclusive=True).method.queue for name in ("", "private")]
+    publish(channel, "orphans", numbers(6))
+    assert Consumer(channel, "orphans", prefetch=3).bodies(3) == numbers(3)
+    heir = Consumer(cluster.channel(survivor), "orphans")
+    assert heir.bodies(3) == numbers(3, 6)
+
+    victim.kill()
+    assert heir.bodies(6) == numbers(3, 6) + numbers(3)
+    assert [delivery.method.redelivered for delivery in heir.got] == [False] * 3 + [True] * 3
+    for queue in private:
+        until(lambda: refusal(cluster.channel(survivor).queue_declare, queue, passive=True) == 404)
+    heir.channel.queue_declare("private", exclusive=True)
+
+
+def test_a_new_leader_lets_messages_expire_though_nobody_asks_for_them(cluster):
+    cluster.declare("expired")
+    leader, near, _ = cluster.declare("waiting", message_ttl=2000, dead_letter_exchange="", dead_letter_routing_key="expired")
+    channel = cluster.channel(near)
+    publish(channel, "waiting", numbers(5))
+    leader.kill()
+    # A dead letter may come twice.
+    letters = Consumer(channel, "expired", auto_ack=True)
+    letters.wait(lambda: {letter.body for letter in letters.got} == set(numbers(5)))
+    for letter in letters.got:
+        (death,) = letter.properties.headers["x-death"]
+        assert (death["queue"], death["reason"], death["count"]) == ("waiting", "expired", 1)
+    until(lambda: channel.queue_declare("waiting", passive=True).method.message_count == 0)
+
+
+def test_the_consumer_of_a_stream_goes_on_with_a_new_leader(cluster):
+    leader, near, far = cluster.declare("events", queue_type="stream")
+    writer = cluster.channel(far)
+    publish(writer, "events", numbers(8))
+    reader = Consumer(cluster.channel(near), "events", prefetch=5, arguments={"x-stream-offset": "first"})
+    assert reader.bodies(5) == numbers(5)
+    leader.kill()
+    publish(writer, "events", numbers(8, 15))
+    for count in (10, 15):
+        reader.acknowledge()
+        assert reader.bodies(count) == numbers(count)
+    assert [delivery.properties.headers["x-stream-offset"] for delivery in reader.got] == list(range(15))
+
+
+class Storm:
+    """Publishers and workers that connect again whatever happens, and what they have seen. No body is published twice."""
+
+    QUEUES = {"storm-classic": {}, "storm-quorum": {"queue_type": "quorum", "delivery_limit": -1}}
+    WINDOW, PREFETCH = 50, 10
+
+    def __init__(self, cluster):
+        self.cluster = cluster
+        self.clock = itertools.count()
+        self.is_publishing = self.is_working = True
+        self.confirmed = set()
+        self.committed = {}  # body: when the first commit of its acknowledgement was answered
+        self.deliveries = []  # body, redelivered, a moment before the broker sent it, a moment after it came
+        self.progress = collections.Counter()  # by client
+        self.mishaps = collections.Counter()
+        self.publishers, self.workers = [], []
+        for queue, arguments in self.QUEUES.items():
+            cluster.declare(queue, **arguments)
+        cluster.hang_up()
+        for node in cluster.nodes:
+            self._begin(self.publishers, f"publisher {node.number}", self._publish, node)
+            for queue in self.QUEUES:
+                self._begin(self.workers, f"worker {node.number} of {queue}", self._work, node, queue)
+
+    def _begin(self, threads, name, target, *arguments):
+        threads.append(threading.Thread(target=target, name=name, args=(name, *arguments), daemon=True))
+        threads[-1].start()
+
+    def _publish(self, name, node):
+        while self.is_publishing:
+            self._publish_on_one_connection(name, node)
+            time.sleep(0.1)
+
+    def _publish_on_one_connection(self, name, node):
+        unanswered, tags = {}, itertools.count(1)
+
+        def answered(frame):
+            answer = frame.method
+            for tag in [tag for tag in unanswered if tag <= answer.delivery_tag] if answer.multiple else [answer.delivery_tag]:
+                body = unanswered.pop(tag)
+                if isinstance(answer, pika.spec.Basic.Ack):
+                    self.confirmed.add(body)
+                    self.progress[name] += 1
+                else:
+                    self.mishaps["nack"] += 1
+
+        def send(channel):
+            if not channel.is_open:
+                return
+            if not self.is_publishing and not unanswered:
+                return connection.close()
+            for queue in list(self.QUEUES) * 2:
+                if self.is_publishing and len(unanswered) < self.WINDOW:
+                    body = unanswered[next(tags)] = f"{queue} {next(self.clock)}"
+                    channel.basic_publish("", queue, body, pika.BasicProperties(delivery_mode=2))
+            connection.ioloop.call_later(0.05, lambda: send(channel))
+
+        def opened(channel):
+            channel.add_on_close_callback(lambda *_: connection.is_open and connection.close())
+            channel.confirm_delivery(answered, lambda _: send(channel))
+
+        def ended(*_):
+            connection.ioloop.stop()
+
+        connection = pika.SelectConnection(address(node), lambda _: connection.channel(on_open_callback=opened), ended, ended)
+        connection.ioloop.start()
+        connection.ioloop.close()
+
+    def _work(self, name, node, queue):
+        while self.is_working:
+            try:
+                with pika.BlockingConnection(address(node)) as connection:
+                    self._work_on(connection.channel(), name, queue)
+            except (AMQPError, pika.adapters.utils.connection_workflow.AMQPConnectorException) as error:
+                self.mishaps[getattr(error, "reply_text", type(error).__name__)] += 1
+                time.sleep(0.1)
+
+    def _work_on(self, channel, name, queue):
+        # When each unit of credit was given: a delivery that uses it was sent later, however long it lay in a socket.
+        credit = collections.deque([next(self.clock)] * self.PREFETCH)
+        held = []
+
+        def note(_, method, __, body):
+            assert credit, "more deliveries than the prefetch allows"
+            self.deliveries.append((body.decode(), method.redelivered, credit.popleft(), next(self.clock)))
+            held.append((method.delivery_tag, body.decode()))
+
+        channel.tx_select()
+        channel.basic_qos(prefetch_count=self.PREFETCH)
+        channel.basic_consume(queue, note)
+        while self.is_working and channel.consumer_tags:
+            channel.connection.process_data_events(0.1)
+            if held:
+                credit.extend([next(self.clock)] * len(held))
+                channel.basic_ack(held[-1][0], multiple=True)
+                channel.tx_commit()
+                for _, body in held:
+                    self.committed.setdefault(body, next(self.clock))
+                self.progress[name] += 1
+                held.clear()
+
+    def recover(self):
+        """Waits until each client has got something done."""
+        before = self.progress.copy()
+        for client in self.publishers + self.workers:
+            until(lambda: self.progress[client.name] > before[client.name] or not client.is_alive(), what=f"{client.name} goes on")
+            assert client.is_alive(), client.name
+
+    def lost(self):
+        return self.confirmed - {body for body, *_ in self.deliveries[:]}
+
+    def finish(self):
+        self.is_publishing = False
+        until(lambda: not any(thread.is_alive() for thread in self.publishers), what="each publish is answered")
+        with contextlib.suppress(TimeoutError):
+            until(lambda: not self.lost())
+        self.is_working = False
+        until(lambda: not any(thread.is_alive() for thread in self.workers), what="each commit is answered")
+        # What was left, or would come back only now.
+        channel = self.cluster.channel(self.cluster.nodes[0])
+        for queue in self.QUEUES:
+            before = next(self.clock)
+            publish(channel, queue, ["end"])
+            rest = Consumer(channel, queue, auto_ack=True)
+            rest.wait(lambda: any(delivery.body == "end" for delivery in rest.got))
+            self.deliveries += [
+                (body, method.redelivered, before, next(self.clock)) for body, method, _ in rest.got if body != "end"]
+
+    def faults(self):
+        found = {"confirmed and lost": sorted(self.lost()), "came after its commit": [], "came again without the mark": []}
+        first_came, unmarked = {}, set()
+        for body, redelivered, sent_after, came in sorted(self.deliveries, key=lambda delivery: delivery[3]):
+            if self.committed.get(body, came) < sent_after:
+                found["came after its commit"].append(body)
+            if not redelivered:
+                if body in unmarked or first_came.get(body, came) < sent_after:
+                    found["came again without the mark"].append(body)
+                unmarked.add(body)
+            first_came.setdefault(body, came)
+        return {rule: (len(bodies), bodies[:10]) for rule, bodies in found.items() if bodies}
+
+
+def test_a_storm_loses_nothing_and_repeats_nothing_in_secret(tmp_path):
+    seed = int(os.environ.get("MARTLET_SEED", random.randrange(1 << 32)))
+    print(f"MARTLET_SEED={seed}")
+    chance, cluster, storm = random.Random(seed), AmqpCluster(tmp_path, has_links=True), None
+    troubles = {
+        "kill": (kill, lambda node: node.start()), "stop": (stop, lambda node: node.start()), "cut": (cluster.cut, cluster.mend),
+        "pause": (lambda node: pause(node.process), lambda node: go_on(node.process))}
+    try:
+        cluster.start()
+        storm = Storm(cluster)
+        storm.recover()
+        deadline, deck = time.monotonic() + STORM_SECONDS, []
+        while time.monotonic() < deadline:
+            deck = deck or [*chance.sample(list(troubles), len(troubles)), "kill"]
+            # Shorter than a broker's session, or longer.
+            trouble, node, seconds = deck.pop(), chance.choice(cluster.nodes), chance.uniform(0.2, 6 if STORM_SECONDS > 60 else 4)
+            print(f"{time.strftime('%T', time.gmtime())} at {next(storm.clock)}: {trouble} of node {node.number}, {seconds:.1f} s")
+            begin, end = troubles[trouble]
+            begin(node)
+            time.sleep(seconds)
+            end(node)
+            cluster.settle()
+            storm.recover()
+        storm.finish()
+        print(f"{len(storm.confirmed)} confirmed, {len(storm.deliveries)} deliveries; {dict(storm.mishaps)}")
+        assert storm.faults() == {}
+    finally:
+        if storm:
+            storm.is_publishing = storm.is_working = False
+        cluster.end()
