@@ -34,7 +34,8 @@ enum ListConfigResourcesHandler {
         switch kind {
         case .topic: image.topicIds.keys.sorted()
         case .broker, .brokerLogger: image.brokers.keys.sorted().map(\.description)
-        case .group, .clientMetrics: image.configurations.keys.filter { $0.kind == kind && !DefinitionShard.isOne($0.name) }.map(\.name).sorted()
+        case .group, .clientMetrics:
+            image.configurations.keys.filter { $0.kind == kind && !DefinitionShard.isOne($0.name) }.map(\.name).sorted()
         }
     }
 }

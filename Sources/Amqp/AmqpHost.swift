@@ -28,6 +28,7 @@ final class AmqpHost {
     let logger: Logger
     let table = DefinitionTable()
     let producerIds: ProducerIds
+    let batches = BatchRoom()
     private(set) lazy var writer = DefinitionWriter(self)
     private(set) lazy var mailroom = Mailroom(self)
     private(set) lazy var leaders = QueueLeaders(self)
@@ -49,21 +50,22 @@ final class AmqpHost {
     var diskAlarms: Set<Uuid> = []
     /// Rises with the work of routing.
     var routingSteps = 0
-    private var lastSerial: Int64 = 0
+    /// It begins with the time, so that no number of a former run of this broker comes again.
+    private var lastSerial: Int64
     private var willStep = false
     private(set) var isClosed = false
 
     init(_ groups: LocalShareGroups) {
         (self.groups, context) = (groups, groups.context)
         (node, nodeId, loop, logger) = (context.node, context.node.nodeId, context.loop, context.logger)
-        producerIds = ProducerIds(node, on: loop)
+        (producerIds, lastSerial) = (ProducerIds(node, on: loop), max(0, node.wallClock.milliseconds) << 16)
         let (given, memory) = (node.configuration.int(NodeConfiguration.amqpQueueBytesKey), node.environment.memoryBytes)
         messageMemory = MemoryBudget(max: given > 0 ? given : memory / 8)
         definitionMemory = MemoryBudget(max: min(memory / 8, 256 << 20))
         updateView()
     }
 
-    /// Numbers that rise, from 1: those of consumers, terms, batches and questions.
+    /// Numbers that rise, above 0: those of consumers, terms, batches and questions.
     func nextSerial() -> Int64 {
         lastSerial += 1
         return lastSerial
@@ -89,7 +91,7 @@ final class AmqpHost {
 
     /// Has `step` run at the end of this turn of the loop.
     func wake() {
-        guard !willStep else { return }
+        guard !willStep, !isClosed else { return }
         willStep = true
         loop.runNext { self.step() }
     }
@@ -185,6 +187,10 @@ final class AmqpHost {
     func close() {
         leaders.closeAll()
         isClosed = true
+        // All of these have references to the host.
+        for (_, client) in clients.sorted(by: { $0.key < $1.key }) { client.end() }
+        writer.close()
+        (handles, dueHandles, dirty, postponed) = ([:], [], [], [])
     }
 
     // MARK: Clients
@@ -215,7 +221,8 @@ final class AmqpHost {
         blocked.append(client)
         let reason =
             messageMemory.isExceeded
-            ? "consumers take messages: temporary queues are full (martlet.amqp.queues.max.bytes)" : "the leader of a queue has room on its disk"
+            ? "consumers take messages: temporary queues are full (martlet.amqp.queues.max.bytes)"
+            : "the leader of a queue has room on its disk"
         logger.warning("connection", "AMQP publishers wait until \(reason)", atMostEvery: .seconds(60))
     }
 

@@ -17,12 +17,16 @@ package final class AmqpServer: Sendable {
     let replicas: ReplicaService
     private let queues: Confined<LocalShareGroups>
 
-    private init(_ replicas: ReplicaService, _ queues: Confined<LocalShareGroups>) { (self.replicas, self.queues) = (replicas, queues) }
+    private init(_ replicas: ReplicaService, _ queues: Confined<LocalShareGroups>) {
+        (self.replicas, self.queues) = (replicas, queues)
+    }
 
     var node: NodeContext { replicas.node }
 
     /// Opens the listeners of `martlet.amqp.listeners`. A broker without them still serves the queues that it leads.
-    package static func start(_ replicas: ReplicaService, _ listeners: Listeners, queues: Confined<LocalShareGroups>) throws(StartFailure) {
+    package static func start(_ replicas: ReplicaService, _ listeners: Listeners, queues: Confined<LocalShareGroups>)
+        throws(StartFailure)
+    {
         let (server, node) = (AmqpServer(replicas, queues), replicas.node)
         guard node.configuration.isBroker else { return }
         queues.confinement.post { queues.value.otherProtocol = HostOnDemand(queues.value) }
@@ -54,11 +58,8 @@ private final class HostOnDemand: QueueProtocol {
 
     init(_ groups: LocalShareGroups) {
         self.groups = groups
-        let image = groups.context.view.image
-        if image.configurations.contains(where: { DefinitionShard.isOne($0.key.name) || HostOnDemand.isDeclared($0.value) }) { _ = host }
+        if groups.context.view.image.hasAmqpDefinitions { _ = host }
     }
-
-    private static func isDeclared(_ settings: [String: String]) -> Bool { settings[QueueConfiguration.declarationKey] != nil }
 
     var host: AmqpHost {
         let host = made ?? AmqpHost(groups)

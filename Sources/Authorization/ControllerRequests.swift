@@ -4,6 +4,7 @@
 package import Access
 package import Basics
 import ClusterImage
+import Configuration
 package import WireProtocol
 
 /// A request that needs one right on the cluster, unless it has a `restrict` of its own.
@@ -63,6 +64,7 @@ extension CreateTopicsRequest {
         if !access.allows(.create, .cluster, hasAlternative: true) {
             refused = topics.removeRefused { access.allows(.create, .topic, $0.name) }
         }
+        refused += topics.removeRefused { access.allowsDeadLetters($0.configs.map { ($0.name, $0.value) }) }
         let refusals = refused.map { topic in
             var result = Response.CreatableTopicResult(refusing: topic, .topicAuthorizationFailed)
             // Tools show the text of Kafka.
@@ -128,9 +130,11 @@ extension DeleteTopicsRequest {
 
 extension ClientAccess {
     /// Whether the client may write to the dead-letter topic that a configuration names. Brokers write there what a member
-    /// rejects, so without this check a client could write to any topic.
+    /// rejects, so without this check a client could write to any topic. The declaration of an AMQP queue may name any exchange for that, and
+    /// takes the right to change all definitions.
     fileprivate func allowsDeadLetters(_ values: [(key: String, value: String?)]) -> Bool {
         values.allSatisfy { key, value in
+            if key == QueueConfiguration.declarationKey { return allows(.alterConfigs, .cluster) }
             guard key == "errors.deadletterqueue.topic.name", let value, !value.isEmpty else { return true }
             return allows(.write, .topic, value)
         }

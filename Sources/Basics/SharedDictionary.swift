@@ -78,9 +78,10 @@ extension SharedDictionary: Equatable where Value: Equatable {
     }
 
     /// The keys that have another value than in `former`, or one in only one of both. Parts that both share cost nothing.
+    @inlinable
     package func changedKeys(since former: SharedDictionary) -> [Key] {
         guard parts.count == former.parts.count else {
-            return filter { former[$0.key] != $0.value }.map(\.key) + former.keys.filter { self[$0] == nil }
+            return filter { former[$0.key] != $0.value }.map(\.key) + former.filter { self[$0.key] == nil }.map(\.key)
         }
         var keys: [Key] = []
         for index in 0..<parts.count where parts[index] != former.parts[index] {

@@ -176,12 +176,13 @@ extension Broker {
                 [("feature", name), ("level", "\(level)")],
                 isEvery: true)
         }
-        for topic in image.topics.values.map(\.name).sorted() {
-            for key in image.configuration(.topic, topic).keys.sorted() where KeyTable.topic[key] == nil {
-                node.logger.warning(
-                    "metadata", "ignored a topic configuration that this release does not know", [("topic", topic), ("key", key)],
-                    isEvery: true)
-            }
+        let unknown = image.configurations.flatMap { resource, values in
+            resource.kind == .topic ? values.keys.filter { KeyTable.topic[$0] == nil }.map { (resource.name, $0) } : []
+        }
+        for (topic, key) in unknown.sorted(by: <) {
+            node.logger.warning(
+                "metadata", "ignored a topic configuration that this release does not know", [("topic", topic), ("key", key)],
+                isEvery: true)
         }
     }
 

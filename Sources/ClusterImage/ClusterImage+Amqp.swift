@@ -2,11 +2,13 @@
 // Every release keeps keys that it does not know. What keys and values mean is in `Amqp/Definitions`.
 
 import Basics
+import Configuration
 
 package enum DefinitionShard {
     private static let prefix = "martlet.amqp/"
     private static let count: UInt64 = 1024
-    /// Among changes of definitions: deletes the topic whose id is the value.
+    /// Among changes of definitions: deletes the topic whose id is the value. A leader epoch may follow it, after a blank: then the topic
+    /// stays if it has another leader by now.
     package static let topicKey = "topic"
 
     /// The name of the group that has `key`.
@@ -25,6 +27,13 @@ package func lastingDigest(_ bytes: some Sequence<UInt8>, seed: UInt64 = 0) -> U
 
 extension ClusterImage {
     package func amqpDefinition(_ key: String) -> String? { configuration(.group, DefinitionShard.name(for: key))[key] }
+
+    /// Whether there is a definition, or a topic that a client of AMQP has declared. It looks at all configurations.
+    package var hasAmqpDefinitions: Bool {
+        configurations.contains { resource, values in
+            resource.kind == .group ? DefinitionShard.isOne(resource.name) : values[QueueConfiguration.declarationKey] != nil
+        }
+    }
 
     /// The groups that have definitions, in order.
     package var definitionShards: [String] {

@@ -31,7 +31,8 @@ extension Controller {
         var (records, changed) = ([VersionedRecord](), [String: String?]())
         for change in changes {
             guard change.key != DefinitionShard.topicKey else {
-                if changed.updateValue(nil, forKey: change.value ?? "") == nil { records += try deleteQueue(change.value) }
+                let words = (change.value ?? "").split(separator: " ").map(String.init)
+                if changed.updateValue(nil, forKey: words.first ?? "") == nil { records += try deleteQueue(words) }
                 continue
             }
             guard max(change.key.utf8.count, change.value?.utf8.count ?? 0) <= Int(Int16.max) else {
@@ -66,14 +67,19 @@ extension Controller {
             topic.replicationFactor = Int16(min(max(count, 1), 3))
             if count >= 3, layers(topic: [:])["min.insync.replicas"] == "1" { settings.append(("min.insync.replicas", "2")) }
         }
-        topic.configs = settings.map { key, value in CreateTopicsRequest.CreatableTopicConfig { ($0.name, $0.value) = (key, value) } }
+        topic.configs = settings.map { key, value in CreateTopicsRequest.CreatableTopicConfig { ($0.name, $0.value) = (key, value) }
+        }
         let decision = createTopics(CreateTopicsRequest { $0.topics = [topic] }, limits: limits)
-        if let result = decision.reply.topics.first, result.errorCode.isError { throw ApiError(result.errorCode, result.errorMessage) }
+        if let result = decision.reply.topics.first, result.errorCode.isError {
+            throw ApiError(result.errorCode, result.errorMessage)
+        }
         return decision.records
     }
 
-    private func deleteQueue(_ id: String?) throws(ApiError) -> [VersionedRecord] {
-        guard let topic = id.flatMap({ Uuid($0) }).flatMap({ image.topics[$0] }) else { return [] }
+    private func deleteQueue(_ words: [String]) throws(ApiError) -> [VersionedRecord] {
+        guard let topic = words.first.flatMap({ Uuid($0) }).flatMap({ image.topics[$0] }),
+            words.count == 1 || Int32(words[1]) == topic.partitions[0]?.leaderEpoch.rawValue
+        else { return [] }
         guard queue(topic.name).isQueue || queue(topic.name).isDeclared else { throw ApiError(.invalidRequest) }
         let decision = deleteTopics(DeleteTopicsRequest { $0.topicNames = [topic.name] })
         if let result = decision.reply.responses.first, result.errorCode.isError {

@@ -25,7 +25,8 @@ package final class JavaPattern: Sendable {
                 pattern.baseAddress, pattern.count, PCRE2_UTF | PCRE2_NEVER_BACKSLASH_C, &problem, &position, nil)
         }
         guard let code = unsafe code else {
-            throw NamePatternProblem(reason: "'\(text)' is no regular expression: \(JavaPattern.message(problem)) at character \(position + 1)")
+            throw NamePatternProblem(
+                reason: "'\(text)' is no regular expression: \(JavaPattern.message(problem)) at character \(position + 1)")
         }
         var count: UInt32 = 0
         _ = unsafe pcre2_pattern_info_8(code, UInt32(clamping: PCRE2_INFO_CAPTURECOUNT), &count)
@@ -47,7 +48,8 @@ package final class JavaPattern: Sendable {
                 continue
             }
             if isInClass, next == "[" || next == "&" && before == "&" {
-                throw NamePatternProblem(reason: "'\(text)' combines classes of characters, which is not supported; write one class")
+                throw NamePatternProblem(
+                    reason: "'\(text)' combines classes of characters, which is not supported; write one class")
             }
             if next == "[" { isInClass = true }
             if next == "]" { isInClass = false }
@@ -60,7 +62,9 @@ package final class JavaPattern: Sendable {
     package func match(_ text: [UInt8], from start: Int = 0, isWhole: Bool = false) throws(NamePatternProblem) -> [Range<Int>?]? {
         guard let context = unsafe pcre2_match_context_create_8(nil) else { throw NamePatternProblem(reason: "there is no memory") }
         defer { unsafe pcre2_match_context_free_8(context) }
-        guard let data = unsafe pcre2_match_data_create_from_pattern_8(code, nil) else { throw NamePatternProblem(reason: "there is no memory") }
+        guard let data = unsafe pcre2_match_data_create_from_pattern_8(code, nil) else {
+            throw NamePatternProblem(reason: "there is no memory")
+        }
         defer { unsafe pcre2_match_data_free_8(data) }
         _ = unsafe pcre2_set_match_limit_8(context, JavaPattern.stepLimit)
         let options = isWhole ? PCRE2_ANCHORED | PCRE2_ENDANCHORED : 0

@@ -199,7 +199,7 @@ final class SharePartitionLeader {
     func confirm() {
         guard !window.isWriting else { return }
         window.requestWrite()
-        update()
+        if !isWaitingToRetry { update() }
     }
 
     /// Runs `work` on the pool, then `then` here, unless the window was closed meanwhile.

@@ -1,9 +1,10 @@
 // The metadata image as JSON: all parts, sorted, with the names of the protocol. Passwords and other secrets are left out.
 
-import Commands
 import Basics
 import Broker
+import Bytes
 import ClusterImage
+import Commands
 import Configuration
 import Metadata
 import WireProtocol

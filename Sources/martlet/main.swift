@@ -13,7 +13,7 @@ cluster.subcommands += [TryCommand.spec, ClusterImageCommand.spec]
 let commands = CommandTable([
     BrokerCommand.spec, ProduceCommand.spec, ConsumeCommand.spec, WorkCommand.spec, QueueCommand.spec, TopicCommand.spec,
     GroupCommand.spec,
-    OffsetsCommand.spec, DeadLetterCommand.spec,
+    OffsetsCommand.spec, DeadLetterCommand.spec, AmqpCommand.spec,
     cluster, UserCommand.spec, TokenCommand.spec, AccessCommand.spec, QuotaCommand.spec, TransactionCommand.spec,
     ProfileCommand.spec, DoctorCommand.spec, BenchCommand.spec,
     ConfigCommand.spec, StorageCommand.spec, LogCommand.spec, ProtocolCommand.spec,

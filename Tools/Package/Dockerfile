@@ -14,7 +14,8 @@ RUN apt-get update \
 USER 1000
 # The file of the package listens on localhost, which nobody outside of a container reaches.
 ENV KAFKA_LISTENERS=PLAINTEXT://:9092 KAFKA_LOG_DIRS=/data/logs MARTLET_ADMIN_LISTENER=http://0.0.0.0:9644
-EXPOSE 9092 9644
+ENV MARTLET_AMQP_LISTENERS=AMQP://:5672 MARTLET_AMQP_GUEST_REMOTE=true
+EXPOSE 5672 9092 9644
 VOLUME /data
 WORKDIR /data
 STOPSIGNAL SIGTERM

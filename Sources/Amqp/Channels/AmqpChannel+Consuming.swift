@@ -35,7 +35,8 @@ extension AmqpChannel {
             switch answer.refusal {
             case .exclusiveUse: throw AmqpError(.accessRefused, "\(queue.title) in exclusive use")
             case .tooManyConsumers:
-                throw AmqpError(.preconditionFailed, "\(queue.title) has \(QueueLeaders.consumersMax) consumers, and can have no more")
+                throw AmqpError(
+                    .preconditionFailed, "\(queue.title) has \(QueueLeaders.consumersMax) consumers, and can have no more")
             case nil: break
             }
             guard isOpen else { return consumer.handle.remove(consumer: consumer.terms.id) }
@@ -81,7 +82,10 @@ extension AmqpChannel {
         host.definitionMemory.used -= Consumer.weight
         consumer.handle.remove(consumer: consumer.terms.id)
         touch(consumer.handle)
-        for (entry, _) in parked.filter({ $0.consumer === consumer }) { consumer.handle.settle(entry.id, consumer: consumer.terms.id, .unsent) }
+        for (entry, _) in parked.filter({ $0.consumer === consumer }) {
+            client.countParked(-entry.message.weight)
+            consumer.handle.settle(entry.id, consumer: consumer.terms.id, .unsent)
+        }
         parked.removeAll { $0.consumer === consumer }
     }
 
@@ -95,11 +99,16 @@ extension AmqpChannel {
             consumer.terms.start = .offset(entry.id + 1)
             guard consumer.wants(entry.message) else { return consumer.handle.settle(entry.id, consumer: consumer.terms.id, .done) }
         }
-        if consumer.needsAcknowledgements, !hasRoom { parked.append((entry, consumer)) } else { deliver(entry, to: consumer) }
+        guard consumer.needsAcknowledgements, !hasRoom else { return deliver(entry, to: consumer) }
+        parked.append((entry, consumer))
+        client.countParked(entry.message.weight)
     }
 
     private func deliverParked() {
-        while hasRoom, let (entry, consumer) = parked.popFirst() { deliver(entry, to: consumer) }
+        while hasRoom, let (entry, consumer) = parked.popFirst() {
+            client.countParked(-entry.message.weight)
+            deliver(entry, to: consumer)
+        }
         parked.forgetRemoved()
     }
 
@@ -141,7 +150,8 @@ extension AmqpChannel {
         guard queue.declared.kind != .quorum || !queue.declared.hasOneActiveConsumer else {
             throw AmqpError(
                 .resourceLocked,
-                "cannot obtain access to locked \(queue.title). basic.get operations are not supported by quorum queues with single active consumer")
+                "cannot obtain access to locked \(queue.title). basic.get operations are not supported by quorum queues with single active consumer"
+            )
         }
         ask(.get, of: queue, method) { [self] answer throws(AmqpError) in
             guard let answer else { throw AmqpError(.notFound, "no \(queue.title)") }
@@ -169,7 +179,8 @@ extension AmqpChannel {
     /// A quorum queue says how often a message has come back, and a stream where it is; nil for the properties as they are.
     private func properties(of entry: QueuedMessage, in queue: QueueDefinition) -> ByteSlice? {
         let kind = queue.declared.kind
-        guard kind == .stream || kind == .quorum && entry.returnCount > 0, var properties = try? Properties(entry.message.properties)
+        guard kind == .stream || kind == .quorum && entry.returnCount > 0,
+            var properties = try? Properties(entry.message.properties)
         else { return nil }
         var headers = properties.headers ?? [:]
         if kind == .stream {

@@ -182,8 +182,9 @@ extension AmqpChannel {
             let counts = answer ?? Answer()
             guard !ifEmpty || counts.readyCount == 0 else { throw AmqpError(.preconditionFailed, "\(queue.title) not empty") }
             guard !ifUnused || counts.consumerCount == 0 else { throw AmqpError(.preconditionFailed, "\(queue.title) in use") }
+            queue.doomedIn = queue.home == nil ? nil : queue.doomedIn
             try commit(host.writer.removal(of: [queue]), method) { [self] in
-                respond(to: method) { $0.writeInteger(UInt32(clamping: counts.readyCount)) }
+                respond(to: method) { $0.writeInteger(UInt32(clamping: queue.declared.kind == .stream ? 0 : counts.readyCount)) }
             }
         }
         guard !ifUnused, !ifEmpty else { return ask(.count, of: queue, method, then: delete) }
@@ -223,12 +224,20 @@ extension AmqpChannel {
         try host.requireRoom(binding.weight)
         var change = DefinitionChange()
         change.set(DefinitionKey(binding, in: virtualHost.name).text, ends)
+        if source.declaration.isAutoDelete, var table = host.table.value(source.key).flatMap({ FieldTable(text: $0) }) {
+            // Another value, so that no broker removes the exchange for a last binding that it has seen go.
+            table["stamp"] = .text("\(host.makeId())")
+            host.writer.remove(source.key, in: &change)
+            change.setIfMissing(source.key, table.text)
+        }
         try commit(change, method) { [self] () throws(AmqpError) in try bind(binding, method) }
     }
 
     /// It is no error if there is no such binding.
     func unbind(_ binding: Binding, _ method: ClientMethod) throws(AmqpError) {
-        if case .queue(let name) = binding.destination, virtualHost.queues[name] != nil { _ = try virtualHost.queue(name, for: client) }
+        if case .queue(let name) = binding.destination, virtualHost.queues[name] != nil {
+            _ = try virtualHost.queue(name, for: client)
+        }
         guard virtualHost.exchanges[binding.source]?.has(binding) ?? false else { return respond(to: method) }
         var change = DefinitionChange()
         host.writer.remove(DefinitionKey(binding, in: virtualHost.name).text, in: &change)

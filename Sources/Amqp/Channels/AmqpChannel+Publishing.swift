@@ -40,7 +40,11 @@ struct Confirms {
             let isFirst = tag == first
             states[states.startIndex + Int(tag - first)] = true
             while states.first == .some(true) { (states, first) = (states.dropFirst(), first + 1) }
-            if isFirst, isStored, joinsLast { frames[frames.count - 1] = (tag, true, true) } else { frames.append((tag, isStored, false)) }
+            if isFirst, isStored, joinsLast {
+                frames[frames.count - 1] = (tag, true, true)
+            } else {
+                frames.append((tag, isStored, false))
+            }
             joinsLast = isFirst && isStored
         }
         states.forgetRemoved()
@@ -65,8 +69,9 @@ extension AmqpChannel {
             return true
         }
         let (tag, byteCount) = (mode == .confirming ? confirms.add() : nil, command.byteCount)
+        client.beginPublish(byteCount)
         enqueue(routed) { [self] fate in
-            client.countHandled(byteCount)
+            client.finishPublish(byteCount)
             if let tag, confirms.finish(tag, isStored: fate == .stored) { client.confirmSoon(self) }
         }
         return false
@@ -97,7 +102,9 @@ extension AmqpChannel {
         case .message(let given, let body):
             var properties = try checked(given)
             var (keys, hidden) = ([publication.key], [Name]())
-            if given.headers != nil { (keys, hidden) = try (keys + self.keys(in: "CC", of: given), self.keys(in: "BCC", of: given)) }
+            if given.headers != nil {
+                (keys, hidden) = try (keys + self.keys(in: "CC", of: given), self.keys(in: "BCC", of: given))
+            }
             if !hidden.isEmpty { properties.headers?["BCC"] = nil }
             return RoutedMessage(
                 message: Message(exchange: name, keys: keys, properties, body: body), isMandatory: publication.isMandatory,

@@ -138,7 +138,8 @@ final class AmqpChannel {
             switch reply {
             case .answered(let answer): try then(answer)
             case .gone: try then(nil)
-            case .timedOut: throw AmqpError(.resourceError, "\(queue.title) has no leader that answers: start its brokers, and try again")
+            case .timedOut:
+                throw AmqpError(.resourceError, "\(queue.title) has no leader that answers: start its brokers, and try again")
             }
         }
         host.handle(of: queue).ask(question, then: finish)

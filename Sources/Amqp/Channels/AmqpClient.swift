@@ -65,6 +65,10 @@ final class AmqpClient {
     private var confirming: [AmqpChannel] = []
     /// Bytes for the client that the session has not reported as sent.
     private var unsentCount = 0
+    /// The weight of the messages that its channels have parked.
+    private var parkedWeight = 0
+    /// Bytes of its publishes that do not have their fates. After its end they count in the memory of the host.
+    private var publishingCount = 0
     /// The weight of deliveries for which each leader has got no credit back.
     private var owed: [NodeId: Int] = [:]
     /// What the rights of the user allow, as of a revision of them.
@@ -86,7 +90,9 @@ final class AmqpClient {
     func owns(_ queue: QueueDefinition) -> Bool { queue.home?.node == host.nodeId && queue.home?.owner == id }
 
     /// Whether the client still takes frames of the channel.
-    func has(_ channel: AmqpChannel) -> Bool { channels[channel.number] === channel && (channel.isOpen || channel.isWaiting || isClosing) }
+    func has(_ channel: AmqpChannel) -> Bool {
+        channels[channel.number] === channel && (channel.isOpen || channel.isWaiting || isClosing)
+    }
 
     // MARK: Rights
 
@@ -129,6 +135,7 @@ final class AmqpClient {
     func end(_ reason: ClientOutput.End? = nil) {
         guard !hasEnded else { return }
         (hasEnded, backlog) = (true, [])
+        host.messageMemory.used += publishingCount
         for channel in sortedChannels { remove(channel) }
         discardQueues {}
         giveCredit(from: 1)
@@ -200,7 +207,14 @@ final class AmqpClient {
         if !backlog.isEmpty { postpone() }
     }
 
-    func countHandled(_ byteCount: Int) { change { $0.handledCount += byteCount } }
+    private func countHandled(_ byteCount: Int) { change { $0.handledCount += byteCount } }
+
+    func beginPublish(_ byteCount: Int) { publishingCount += byteCount }
+
+    func finishPublish(_ byteCount: Int) {
+        publishingCount -= byteCount
+        if hasEnded { host.messageMemory.used -= byteCount } else { countHandled(byteCount) }
+    }
 
     /// Returns whether the command is done with its memory.
     private func handle(_ command: Command) throws(AmqpError) -> Bool {
@@ -256,8 +270,13 @@ final class AmqpClient {
         if owed[leader, default: 0] >= AmqpClient.creditStep { change { _ in } }
     }
 
+    func countParked(_ weight: Int) {
+        parkedWeight += weight
+        change { _ in }
+    }
+
     private func giveCredit(from least: Int) {
-        guard unsentCount < AmqpClient.deliveredMax || hasEnded else { return }
+        guard unsentCount < AmqpClient.deliveredMax && parkedWeight < CommandAssembler.bodyMax || hasEnded else { return }
         for (leader, count) in owed.filter({ $0.value >= least }).sorted(by: { $0.key < $1.key }) {
             owed[leader] = nil
             host.mailroom.send(.credit(client: id, byteCount: count), to: leader)

@@ -31,16 +31,23 @@ final class Consumer {
         }
         guard kind == .stream else { return }
         guard needsAcknowledgements else {
-            throw AmqpError(.notImplemented, "automatic acknowledgement not supported by stream queues \(queue.title)")
+            throw AmqpError(.notImplemented, "automatic acknowledgement not supported by stream \(queue.title)")
         }
-        guard ownPrefetch > 0 else { throw AmqpError(.preconditionFailed, "consumer prefetch count is not set for stream \(queue.title)") }
+        guard ownPrefetch > 0 else {
+            throw AmqpError(.preconditionFailed, "consumer prefetch count is not set for stream \(queue.title)")
+        }
         guard let start = Consumer.start(arguments["x-stream-offset"], now: channel.host.node.wallClock) else {
             throw AmqpError(
                 .preconditionFailed,
-                "invalid arg 'x-stream-offset' for \(queue.title): expected first, last, next, an offset, a timestamp, or a time such as 1h")
+                "invalid arg 'x-stream-offset' for \(queue.title): expected first, last, next, an offset, a timestamp, or a time such as 1h"
+            )
         }
         terms.start = start
-        if case .array(let values) = arguments["x-stream-filter"] { filter = values } else { filter = [arguments["x-stream-filter"]].compactMap(\.self) }
+        if case .array(let values) = arguments["x-stream-filter"] {
+            filter = values
+        } else {
+            filter = [arguments["x-stream-filter"]].compactMap(\.self)
+        }
         takesUnfiltered = arguments["x-stream-match-unfiltered"]?.isTrue ?? false
     }
 

@@ -20,6 +20,32 @@ enum Fate: Comparable {
     case failed
 }
 
+/// Bounds the batches that are on their way to each broker. Each is a copy, and one message may go to thousands of queues.
+final class BatchRoom {
+    private static let weightMax = 32 << 20
+
+    private var weights: [NodeId: Int] = [:]
+    private var waiting: [NodeId: [QueueHandle]] = [:]
+
+    /// If there is no room, `handle` is flushed when there is.
+    func hasRoom(for node: NodeId, else handle: QueueHandle) -> Bool {
+        guard weights[node, default: 0] >= BatchRoom.weightMax else { return true }
+        if !exchange(&handle.waitsForRoom, with: true) { waiting[node, default: []].append(handle) }
+        return false
+    }
+
+    func take(_ weight: Int, for node: NodeId) { weights[node, default: 0] += weight }
+
+    func release(_ weight: Int, for node: NodeId) {
+        weights[node, default: 0] -= weight
+        guard weights[node, default: 0] < BatchRoom.weightMax / 2 else { return }
+        for handle in waiting.removeValue(forKey: node) ?? [] {
+            handle.waitsForRoom = false
+            handle.markDue()
+        }
+    }
+}
+
 final class QueueAppender {
     /// A batch takes further messages while they weigh less.
     private static let batchWeight = 256 << 10
@@ -29,9 +55,11 @@ final class QueueAppender {
     private struct Flight {
         let number: Int64
         let items: [Item]
-        /// A leader has it, and has not answered.
-        var isSent = false
+        /// The leader that has it, and has not answered.
+        var receiver: NodeId?
         var mayBeStored = false
+
+        var weight: Int { items.reduce(0) { $0 + $1.message.weight } }
     }
 
     private unowned let handle: QueueHandle
@@ -60,20 +88,27 @@ final class QueueAppender {
         addedCount += 1
     }
 
-    /// The leader knows nothing of the batch in flight.
-    func beginTerm() { flight?.isSent = false }
+    /// No answer will come for the batch in flight.
+    func recall() {
+        guard let sent = flight, let receiver = sent.receiver else { return }
+        flight?.receiver = nil
+        host.batches.release(sent.weight, for: receiver)
+    }
 
     func flush() {
-        guard hasMessages, handle.isAttached, !isPausing, flight?.isSent != true else { return }
+        guard hasMessages, let leader = handle.leader, !isPausing, flight?.receiver == nil else { return }
         guard handle.queue.home != nil || producerId != nil else { return fetchProducerId() }
+        guard host.batches.hasRoom(for: leader, else: handle) else { return }
         var next = flight ?? Flight(number: host.nextSerial(), items: takeBatch())
-        var builder = RecordBatchBuilder(capacity: next.items.reduce(0) { $0 + $1.message.weight })
+        let weight = next.weight
+        host.batches.take(weight, for: leader)
+        var builder = RecordBatchBuilder(capacity: weight)
         if let producerId { (builder.producerId, builder.producerEpoch, builder.baseSequence) = (producerId, 0, sequence) }
         let time = host.node.wallClock
         for item in next.items { item.message.append(to: &builder, at: time) }
         guard let batch = try? builder.finish() else { preconditionFailure("a batch of messages is never too large") }
         handle.send(.append(number: next.number, batch, isRepeated: next.mayBeStored))
-        (wasInDoubt, next.isSent, next.mayBeStored) = (next.mayBeStored, true, true)
+        (wasInDoubt, next.receiver, next.mayBeStored) = (next.mayBeStored, leader, true)
         flight = next
     }
 
@@ -109,7 +144,7 @@ final class QueueAppender {
 
     func receive(_ verdict: AppendVerdict, for number: Int64) {
         guard let items = flight?.items, flight?.number == number else { return }
-        flight?.isSent = false
+        recall()
         if case .noDisk = verdict { host.diskAlarms.insert(handle.queue.id) } else { host.diskAlarms.remove(handle.queue.id) }
         switch verdict {
         case .again: return pause(.milliseconds(50))
@@ -130,6 +165,7 @@ final class QueueAppender {
     }
 
     private func land(_ items: [Item], _ fate: Fate) {
+        recall()
         (flight, isStalled, lastProgress, finishedCount) = (nil, false, host.loop.now, finishedCount + items.count)
         for item in items { item.then(fate) }
     }

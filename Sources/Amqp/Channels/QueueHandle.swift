@@ -49,6 +49,8 @@ final class QueueHandle {
     private var isPausing = false
     private var pause = Duration.zero
     private(set) var isGone = false
+    /// `BatchRoom` has it in its list.
+    var waitsForRoom = false
 
     /// The consumers of a stream hold the same offsets.
     private struct HoldKey: Hashable {
@@ -58,7 +60,8 @@ final class QueueHandle {
 
     init(_ queue: QueueDefinition, _ host: AmqpHost) { (self.queue, self.host, place) = (queue, host, host.place(of: queue)) }
 
-    var isAttached: Bool { term != nil }
+    /// Nil while the handle is not attached.
+    var leader: NodeId? { term == nil ? nil : place?.node }
 
     // MARK: For channels
 
@@ -77,7 +80,8 @@ final class QueueHandle {
             case .sync, .flush: 0
             default: appender.addedCount
             }
-        asks.append(Ask(number: host.nextSerial(), question: question, position: position, deadline: host.loop.now + time, then: then))
+        asks.append(
+            Ask(number: host.nextSerial(), question: question, position: position, deadline: host.loop.now + time, then: then))
         markDue()
     }
 
@@ -118,9 +122,13 @@ final class QueueHandle {
         if let term, let place { host.mailroom.send(.call(queue: queue.id, term: term, call), to: place.node) }
     }
 
-    private func sendSettled() { if let (ids, consumer, settlement) = settling.take() { send(.settle(ids, consumer: consumer, settlement)) } }
+    private func sendSettled() {
+        if let (ids, consumer, settlement) = settling.take() { send(.settle(ids, consumer: consumer, settlement)) }
+    }
 
-    private var hasBusiness: Bool { !consumers.isEmpty || !holds.isEmpty || !unstored.isEmpty || !asks.isEmpty || appender.hasMessages }
+    private var hasBusiness: Bool {
+        !consumers.isEmpty || !holds.isEmpty || !unstored.isEmpty || !asks.isEmpty || appender.hasMessages
+    }
 
     func flush() {
         isDue = false
@@ -137,10 +145,12 @@ final class QueueHandle {
     }
 
     /// Begins a new term, unless a later leader is known.
-    func attach(to new: QueuePlace) {
+    func attach(to new: QueuePlace, isNeeded: Bool = false) {
         guard new.epoch >= place?.epoch ?? .none else { return }
+        waitsForRoom = false
         (place, term, settling) = (new, nil, nil)
-        guard hasBusiness else { return }
+        appender.recall()
+        guard hasBusiness || isNeeded else { return }
         guard host.mailroom.reaches(new.node) else { return detach() }
         (term, storedCount) = (host.nextSerial(), 0)
         send(
@@ -150,7 +160,6 @@ final class QueueHandle {
                     claims: holds.map { ($0.value, $0.key.consumer) }.sorted { ($0.0.id, $0.1) < ($1.0.id, $1.1) },
                     unstored: Array(unstored))))
         for index in asks.indices { asks[index].isSent = false }
-        appender.beginTerm()
         markDue()
     }
 
@@ -165,6 +174,7 @@ final class QueueHandle {
 
     private func detach() {
         term = nil
+        appender.recall()
         guard !isPausing else { return }
         (isPausing, pause) = (true, min(max(pause * 2, .milliseconds(2)), .milliseconds(200)))
         host.after(pause) { [self] in
@@ -181,7 +191,7 @@ final class QueueHandle {
             let late = asks.filter { $0.deadline <= now }
             asks.removeAll { $0.deadline <= now }
             // The leader shall forget what it may have done for them.
-            if late.contains(where: \.isSent), let place { attach(to: place) }
+            if late.contains(where: \.isSent), let place { attach(to: place, isNeeded: true) }
             for ask in late { ask.then(.timedOut) }
             appender.expire()
             isWatching = false
@@ -217,7 +227,9 @@ final class QueueHandle {
     func end() {
         (isGone, term, holds, unstored) = (true, nil, [:], [])
         appender.end()
-        for (_, consumer) in exchange(&consumers, with: [:]).sorted(by: { $0.key < $1.key }) { consumer.channel.handleEndOfQueue(consumer) }
+        for (_, consumer) in exchange(&consumers, with: [:]).sorted(by: { $0.key < $1.key }) {
+            consumer.channel.handleEndOfQueue(consumer)
+        }
         for ask in exchange(&asks, with: []) { ask.then(.gone) }
     }
 }

@@ -2,7 +2,7 @@
 // that is no plain letter. A table is in Base64.
 //
 //     host/HOST                                      1
-//     exchange/HOST/NAME                             a table: id, type, durable, auto_delete, internal, arguments
+//     exchange/HOST/NAME                             a table: id, type, durable, auto_delete, internal, arguments, stamp
 //     queue/HOST/NAME                                a table: id, home, epoch, owner, auto_delete, arguments (a temporary queue)
 //     binding/HOST/SOURCE/q or e/DESTINATION/KEY/ARGUMENTS    the ids of source and destination
 //     policy/HOST/NAME                               a table: pattern, apply-to, priority, definition
@@ -28,7 +28,9 @@ struct DefinitionKey {
     /// What follows the virtual host.
     private let parts: [[UInt8]]
 
-    init(_ kind: Kind, _ host: Name, _ name: Name? = nil) { (self.kind, self.host, parts) = (kind, host, name.map { [$0.bytes] } ?? []) }
+    init(_ kind: Kind, _ host: Name, _ name: Name? = nil) {
+        (self.kind, self.host, parts) = (kind, host, name.map { [$0.bytes] } ?? [])
+    }
 
     init(_ binding: Binding, in host: Name) {
         let (letter, name): (String, Name) =
@@ -61,7 +63,8 @@ struct DefinitionKey {
     static func escaped(_ bytes: [UInt8]) -> String {
         let digits = Array("0123456789ABCDEF".utf8)
         let text = bytes.flatMap { byte in
-            (0x21...0x7E).contains(byte) && byte != 0x25 && byte != 0x2F ? [byte] : [0x25, digits[Int(byte >> 4)], digits[Int(byte & 15)]]
+            (0x21...0x7E).contains(byte) && byte != 0x25 && byte != 0x2F
+                ? [byte] : [0x25, digits[Int(byte >> 4)], digits[Int(byte & 15)]]
         }
         return String(decoding: text, as: UTF8.self)
     }
@@ -103,7 +106,8 @@ extension ExchangeDeclaration {
 
     var table: FieldTable {
         [
-            "type": .text(type.bytes), "durable": .bool(isDurable), "auto_delete": .bool(isAutoDelete), "internal": .bool(isInternal),
+            "type": .text(type.bytes), "durable": .bool(isDurable), "auto_delete": .bool(isAutoDelete),
+            "internal": .bool(isInternal),
             "arguments": .table(arguments),
         ]
     }
@@ -154,7 +158,9 @@ struct DefinitionChange {
     init(creating declaration: QueueDeclaration, _ settings: QueueSettings) {
         topic = declaration.topic
         set(QueueConfiguration.declarationKey, declaration.table.text)
-        set("martlet.amqp.name", [declaration.host, declaration.name].map { DefinitionKey.escaped($0.bytes) }.joined(separator: " "))
+        set(
+            "martlet.amqp.name",
+            [declaration.host, declaration.name].map { DefinitionKey.escaped($0.bytes) }.joined(separator: " "))
         guard settings.kind == .stream else {
             set(QueueConfiguration.queueKey, "true")
             return
@@ -167,7 +173,10 @@ struct DefinitionChange {
     mutating func setIfMissing(_ key: String, _ value: String) { add(.append, key, value) }
     /// With a value, only if the key still has it.
     mutating func remove(_ key: String, _ value: String? = nil) { add(value == nil ? .delete : .subtract, key, value) }
-    mutating func removeTopic(_ id: Uuid) { remove(DefinitionShard.topicKey, "\(id)") }
+    /// With an epoch, only if the topic has had no other leader since.
+    mutating func removeTopic(_ id: Uuid, in epoch: LeaderEpoch? = nil) {
+        remove(DefinitionShard.topicKey, "\(id)" + (epoch.map { " \($0.rawValue)" } ?? ""))
+    }
 
     private mutating func add(_ operation: ConfigurationChange.Operation, _ key: String, _ value: String?) {
         entries.append(.init { ($0.name, $0.configOperation, $0.value) = (key, operation.rawValue, value) })
@@ -175,7 +184,9 @@ struct DefinitionChange {
 
     var request: IncrementalAlterConfigsRequest {
         IncrementalAlterConfigsRequest {
-            $0.resources = [.init { ($0.resourceType, $0.resourceName, $0.configs) = (DescribeConfigsRequest.amqpType, topic, entries) }]
+            $0.resources = [
+                .init { ($0.resourceType, $0.resourceName, $0.configs) = (DescribeConfigsRequest.amqpType, topic, entries) }
+            ]
         }
     }
 }

@@ -79,7 +79,8 @@ final class DefinitionTable {
             if isAtHome(queue), host.queues[name] == nil { insert(queue) } else { garbage[entry.text] = entry.value }
         case .binding:
             guard let binding = entry.key.binding else { return }
-            guard host.ends(of: binding) == entry.value, let source = host.exchanges[binding.source], (try? source.add(binding)) != nil
+            guard host.ends(of: binding) == entry.value, let source = host.exchanges[binding.source],
+                (try? source.add(binding)) != nil
             else { return garbage[entry.text] = entry.value }
             host.incoming[binding.destination, default: []].insert(binding)
             (weight, garbage[entry.text]) = (weight + binding.weight, nil)
@@ -94,7 +95,9 @@ final class DefinitionTable {
         case .policy: host.policies[name] = nil
         case .rights: change(rights: nil, of: name, in: host)
         case .exchange:
-            guard let exchange = host.exchanges[name], exchange.id != .zero else { break }
+            guard let exchange = host.exchanges[name], exchange.id != .zero,
+                exchange.id != FieldTable(text: value(entry.text) ?? "")?.id
+            else { break }
             (host.exchanges[name], weight) = (nil, weight - exchange.weight)
             for binding in exchange.bindings + (host.incoming[.exchange(name)] ?? []) { unbind(binding, in: host) }
         case .queue: if let queue = host.queues[name], queue.home != nil { remove(queue) }

@@ -56,18 +56,22 @@ final class DefinitionWriter {
                 return then(.failure(DefinitionWriter.error(response?.responses.first)))
             }
             let offset = Offset(response.metadataEnd)
-            wait(for: [host.nodeId], offset, DefinitionWriter.timeout) { then($0 ? .success(offset) : .failure(DefinitionWriter.error(nil))) }
+            wait(for: [host.nodeId], offset, DefinitionWriter.timeout) {
+                then($0 ? .success(offset) : .failure(DefinitionWriter.error(nil)))
+            }
         }
     }
 
     private static func error(_ result: IncrementalAlterConfigsResponse.AlterConfigsResourceResponse?) -> AmqpError {
         guard let result, ![.notController, .requestTimedOut, .kafkaStorageError].contains(result.errorCode) else {
-            return AmqpError(.resourceError, "no controller has stored the change: start more than half of the controllers, and try again")
+            return AmqpError(
+                .resourceError, "no controller has stored the change: start more than half of the controllers, and try again")
         }
         let text = result.errorMessage ?? result.errorCode.message
         let isOld = text.hasPrefix("Unknown resource type") || result.errorCode == .unsupportedVersion
         return AmqpError(
-            .preconditionFailed, isOld ? "the active controller runs Apache Kafka or an older release of Martlet: upgrade it first" : text)
+            .preconditionFailed,
+            isOld ? "the active controller runs Apache Kafka or an older release of Martlet: upgrade it first" : text)
     }
 
     // MARK: Barriers
@@ -113,13 +117,17 @@ final class DefinitionWriter {
         }
     }
 
+    func close() { barriers = [] }
+
     // MARK: Removal
 
     /// The change that deletes queues with their bindings. Bindings beyond a limit become garbage.
     func removal(of queues: [QueueDefinition]) -> DefinitionChange {
         var change = DefinitionChange()
         for queue in queues.prefix(DefinitionWriter.removalsMax / 8) where table.queues[queue.id] === queue {
-            if queue.home == nil { change.removeTopic(queue.id) } else { remove(queue.key, in: &change) }
+            if queue.home == nil { change.removeTopic(queue.id, in: queue.doomedIn) } else { remove(queue.key, in: &change) }
+            // The controller may keep the queue.
+            guard queue.home != nil || !queue.isDoomed else { continue }
             let host = table.host(queue.declaration.host)
             let keys = (host.incoming[.queue(queue.name)] ?? []).map { DefinitionKey($0, in: host.name).text }.sorted()
             for key in keys where change.entries.count < DefinitionWriter.removalsMax { remove(key, in: &change) }
@@ -132,9 +140,9 @@ final class DefinitionWriter {
 
     /// Deletes queues that have lost their reason, and tries until they are gone. `then` runs after the first attempt.
     func discard(_ queues: [QueueDefinition], then: @escaping () -> Void = {}) {
-        guard !queues.isEmpty else { return then() }
+        guard !queues.isEmpty, !host.isClosed else { return then() }
         for queue in queues {
-            queue.isDoomed = true
+            queue.doomedIn = host.place(of: queue)?.epoch ?? LeaderEpoch.none
             doomed.insert(queue.id)
         }
         commit(removal(of: queues)) { [self] _ in
@@ -152,7 +160,7 @@ final class DefinitionWriter {
 
     /// Every broker removes garbage after a while, since the one that has made it may be gone.
     func sweepLater() {
-        doomed = doomed.filter { table.queues[$0] != nil }
+        doomed = doomed.filter { table.queues[$0]?.isDoomed ?? false }
         guard !willSweep, !table.garbage.isEmpty || !doomed.isEmpty else { return }
         willSweep = true
         host.after(.seconds(1)) { [self] in

@@ -3,7 +3,7 @@
 import Patterns
 
 struct Policy {
-    static let targets = ["all", "queues", "classic_queues", "quorum_queues", "streams", "exchanges"]
+    private static let targets = ["all", "queues", "classic_queues", "quorum_queues", "streams", "exchanges"]
 
     private let pattern: JavaPattern
     private let target: String
@@ -16,6 +16,38 @@ struct Policy {
         pattern = try JavaPattern(table["pattern"]?.string ?? "", refusesSets: false)
         (target, priority) = (table["apply-to"]?.string ?? "all", table["priority"]?.number ?? 0)
         definition = table["definition"]?.table ?? [:]
+    }
+
+    /// Why a policy would not do what it says; nil if it would.
+    static func problem(with table: FieldTable) -> String? {
+        guard targets.contains(table["apply-to"]?.string ?? "all") else {
+            return "apply-to must be one of \(targets.joined(separator: ", "))"
+        }
+        guard let fields = table["definition"]?.table?.fields, !fields.isEmpty else {
+            return "the definition must be an object with keys, such as {\"max-length\": 1000}"
+        }
+        for field in fields {
+            let (name, value) = (field.name, field.value)
+            switch name {
+            case "message-ttl", "max-length", "max-length-bytes", "delivery-limit", "expires":
+                let least = name == "delivery-limit" ? -1 : name == "expires" ? 1 : 0
+                if value.number ?? -2 < least { return "\(name) must be a whole number of at least \(least)" }
+            case "dead-letter-exchange", "dead-letter-routing-key", "alternate-exchange":
+                if value.name == nil { return "\(name) must be a text of at most 255 bytes" }
+            case "overflow":
+                if value.string.flatMap(QueueSettings.Overflow.init) == nil {
+                    return "overflow must be drop-head, reject-publish or reject-publish-dlx"
+                }
+            // These ask for what every queue has.
+            case "dead-letter-strategy", "queue-leader-locator", "queue-master-locator", "queue-mode", "queue-version": break
+            case _ where name.hasPrefix("ha-"): break
+            default:
+                return
+                    "Martlet has no '\(name)' in policies; expected message-ttl, expires, max-length, max-length-bytes, overflow,"
+                    + " dead-letter-exchange, dead-letter-routing-key, delivery-limit or alternate-exchange"
+            }
+        }
+        return nil
     }
 
     /// `kind` is nil for an exchange.

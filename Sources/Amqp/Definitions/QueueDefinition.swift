@@ -23,8 +23,8 @@ final class QueueDefinition {
     var declared: QueueSettings
     /// With its policy.
     var settings: QueueSettings
-    /// This broker has decided that the queue ends, and asks the controller for that.
-    var isDoomed = false
+    /// The leader epoch in which this broker has decided that the queue ends, and asks the controller for that.
+    var doomedIn: LeaderEpoch?
 
     private init?(_ id: Uuid, _ declaration: QueueDeclaration, home: Home?, topic: QueueConfiguration?) {
         guard var declared = try? QueueSettings(declaration, isNamed: true) else { return nil }
@@ -36,7 +36,8 @@ final class QueueDefinition {
     convenience init?(temporary table: FieldTable) {
         guard let id = table.id, let node = table["home"]?.number, let epoch = table["epoch"]?.number else { return nil }
         let home = Home(
-            node: NodeId(Int32(clamping: node)), epoch: Int64(epoch), owner: table["owner"]?.number.map { UInt64(truncatingIfNeeded: $0) })
+            node: NodeId(Int32(clamping: node)), epoch: Int64(epoch),
+            owner: table["owner"]?.number.map { UInt64(truncatingIfNeeded: $0) })
         self.init(id, QueueDeclaration(table), home: home, topic: nil)
     }
 
@@ -46,13 +47,15 @@ final class QueueDefinition {
         let own = Name(name.utf8.dropFirst(QueueDeclaration.topicPrefix.utf8.count))
         let declaration =
             values[QueueConfiguration.declarationKey].flatMap { FieldTable(text: $0) }.map { QueueDeclaration($0) }
-            ?? QueueDeclaration(name: own, isPassive: false, isDurable: true, isExclusive: false, isAutoDelete: false, arguments: [:])
+            ?? QueueDeclaration(
+                name: own, isPassive: false, isDurable: true, isExclusive: false, isAutoDelete: false, arguments: [:])
         // Whoever may create one topic must not take the name of another queue.
         guard queue.isQueue || queue.isDeclared, declaration.topic == name, !declaration.isTemporary else { return nil }
         self.init(id, declaration, home: nil, topic: queue)
         guard queue.isQueue != (declared.kind == .stream) else { return nil }
     }
 
+    var isDoomed: Bool { doomedIn != nil }
     var name: Name { declaration.name }
     var key: String { DefinitionKey(.queue, declaration.host, name).text }
     var weight: Int { 2048 + declaration.arguments.weight }

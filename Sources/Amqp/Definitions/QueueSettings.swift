@@ -54,7 +54,8 @@ struct QueueSettings {
         if let foreign = kind.foreignArguments.first(where: { declaration.arguments[$0] != nil }) {
             throw AmqpError(
                 .preconditionFailed,
-                "invalid arg '\(foreign)' for \(Title.queue(declaration.name, in: declaration.host)) of queue type rabbit_\(kind)_queue")
+                "invalid arg '\(foreign)' for \(Title.queue(declaration.name, in: declaration.host)) of queue type rabbit_\(kind)_queue"
+            )
         }
         if let text = try given.name("x-max-age") {
             ageMax = QueueSettings.age(text)
@@ -85,7 +86,8 @@ struct QueueSettings {
     /// Milliseconds of a time such as `7D`.
     static func age(_ text: Name) -> Int? {
         let units: [Character: Int] = ["Y": 31_536_000, "M": 2_592_000, "D": 86_400, "h": 3600, "m": 60, "s": 1]
-        guard let unit = text.description.last.flatMap({ units[$0] }), let count = UInt32(text.description.dropLast()), count > 0 else {
+        guard let unit = text.description.last.flatMap({ units[$0] }), let count = UInt32(text.description.dropLast()), count > 0
+        else {
             return nil
         }
         return min(Int(count) * unit, Message.millisecondsMax / 1000) * 1000
@@ -120,7 +122,9 @@ struct QueueSettings {
         if arguments["x-overflow"] == nil, let named = policy["overflow"]?.string.flatMap(Overflow.init) { overflow = named }
         deadLetterExchange = deadLetterExchange ?? policy["dead-letter-exchange"]?.name
         deadLetterKey = deadLetterKey ?? policy["dead-letter-routing-key"]?.name
-        if kind == .quorum, policy["delivery-limit"]?.number != nil { returnsMax = lower(hasUsualReturns ? .max : returnsMax, "delivery-limit") }
+        if kind == .quorum, policy["delivery-limit"]?.number != nil {
+            returnsMax = lower(hasUsualReturns ? .max : returnsMax, "delivery-limit")
+        }
     }
 }
 
@@ -128,7 +132,8 @@ private struct Arguments {
     let declaration: QueueDeclaration
 
     func invalid(_ name: Name, _ reason: String) -> AmqpError {
-        AmqpError(.preconditionFailed, "invalid arg '\(name)' for \(Title.queue(declaration.name, in: declaration.host)): \(reason)")
+        AmqpError(
+            .preconditionFailed, "invalid arg '\(name)' for \(Title.queue(declaration.name, in: declaration.host)): \(reason)")
     }
 
     func number(_ name: Name, in range: ClosedRange<Int>) throws(AmqpError) -> Int? {
@@ -158,7 +163,8 @@ private struct Arguments {
             (!declaration.isDurable, "non-durable"),
         ]
         if let property = wrong.first(where: \.0)?.1 {
-            throw AmqpError(.preconditionFailed, "invalid property '\(property)' for \(Title.queue(declaration.name, in: declaration.host))")
+            throw AmqpError(
+                .preconditionFailed, "invalid property '\(property)' for \(Title.queue(declaration.name, in: declaration.host))")
         }
         return kind
     }

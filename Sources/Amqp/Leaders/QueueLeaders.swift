@@ -36,6 +36,10 @@ final class Guest {
     /// Its settlements that must be stored, and those of them that it knows to be.
     var settledCount = 0
     var storedCount = 0
+    /// The messages that it has rejected and whose dead letters are not stored, each with the number of settlements before it.
+    var rejections: [Int64: Int] = [:]
+    /// Its questions that wait until so many settlements are stored.
+    var flushes: [(count: Int, respond: () -> Void)] = []
 
     fileprivate init(_ node: NodeId, term: Int64, of queue: Uuid, _ host: AmqpHost) {
         (self.node, self.term, self.queue, self.host) = (node, term, queue, host)
@@ -132,7 +136,9 @@ final class QueueLeaders {
         guard let place = host.place(of: queue), place.node == host.nodeId else { return nil }
         if queue.home != nil {
             leaders[queue.id] = WorkQueue(queue, MemoryStore(queue, host), rollCall: nil, host)
-        } else if let replica = host.context.view.topic(queue.id)?.replicas[0], let state = replica.leader, state.epoch == place.epoch {
+        } else if let replica = host.context.view.topic(queue.id)?.replicas[0], let state = replica.leader,
+            state.epoch == place.epoch
+        {
             let (log, end) = (QueueLog(queue, replica, state.epoch, host), replica.log.endOffset.rawValue)
             guard queue.settings.kind != .stream else {
                 leaders[queue.id] = StreamLeader(queue, log, host)

@@ -92,7 +92,9 @@ struct ReadyIndex {
 
 /// The records of a batch that a broker has built.
 func records(of batch: ByteSlice) -> [Record] {
-    guard let batch = RecordBatch(batch), var reader = try? RecordReader(batch, expansionLimit: batch.bytes.count) else { return [] }
+    guard let batch = RecordBatch(batch), var reader = try? RecordReader(batch, expansionLimit: batch.bytes.count) else {
+        return []
+    }
     var found: [Record] = []
     while let record = try? reader.next() { found.append(record) }
     return found

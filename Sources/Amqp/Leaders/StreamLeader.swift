@@ -28,7 +28,9 @@ final class StreamLeader: QueueLeader {
         switch call {
         case .attach(let attachment):
             forget(guest.node)
-            for terms in attachment.consumers { if case .offset(let next) = terms.start { readers.append((Taker(guest, terms), next)) } }
+            for terms in attachment.consumers {
+                if case .offset(let next) = terms.start { readers.append((Taker(guest, terms), next)) }
+            }
             for claim in attachment.claims { taker(claim.consumer)?.heldCount += 1 }
         case .append(let number, let batch, _): log.append(batch) { guest.send(.appended(number: number, $0)) }
         case .settle(let ids, let consumer, _): taker(consumer)?.heldCount -= ids.count
@@ -56,7 +58,8 @@ final class StreamLeader: QueueLeader {
         case .offset(let offset): then(min(max(offset, log.start), end))
         case .last:
             host.context.runOnPool {
-                (try? records.batches(from: Offset(end - 1), limit: limit, recordsMax: 1, bytesMax: 1, .mayBlock))?.first?.header.baseOffset
+                (try? records.batches(from: Offset(end - 1), limit: limit, recordsMax: 1, bytesMax: 1, .mayBlock))?.first?.header
+                    .baseOffset
             } then: {
                 then($0?.rawValue ?? end)
             }

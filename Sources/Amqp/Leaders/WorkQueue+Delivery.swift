@@ -9,7 +9,7 @@ extension WorkQueue {
     /// Messages that leave the queue in one turn of the loop, and that wait for their dead letters.
     private static let messagesPerTurn = 1000
     /// The weight of the dead letters that are under way.
-    private static let buryingMax = 1 << 20
+    static let buryingMax = 1 << 20
 
     /// Gives the consumers what they have room for, and keeps the rest within the limits.
     func dispatch() {
@@ -41,7 +41,7 @@ extension WorkQueue {
     func hold(_ entry: QueuedMessage, by node: NodeId, _ taker: Taker?) -> Bool {
         let mark = entry.mark
         guard store.hold(mark) else { return false }
-        let former = holds.updateValue(Hold(mark: mark, node: node, taker: taker), forKey: entry.id)
+        let former = holds.updateValue(Hold(mark: mark, node: node, consumer: taker?.terms.id ?? 0, taker: taker), forKey: entry.id)
         precondition(former == nil, "a message is held by one broker at a time")
         return true
     }
@@ -58,7 +58,9 @@ extension WorkQueue {
     func head(isAwaited: Bool = false) -> Lookup {
         for _ in 0..<WorkQueue.messagesPerTurn {
             let first = store.first(isOldest: false)
-            guard case .found(let entry) = first, let expiry = expiry(of: entry), expiry <= host.node.wallClock else { return first }
+            guard case .found(let entry) = first, let expiry = expiry(of: entry), expiry <= host.node.wallClock else {
+                return first
+            }
             if isAwaited, expiry == entry.arrival, entry.id >= offeredEnd, !entry.isRedelivered { return first }
             guard drop(entry, .expired) else { return .later }
         }
@@ -126,6 +128,7 @@ extension WorkQueue {
 
     private func finishBurial(_ id: Int64) {
         store.finish([id], nil)
+        for guest in guests.all { guest.rejections[id] = nil }
         storeSoon(0)
     }
 }

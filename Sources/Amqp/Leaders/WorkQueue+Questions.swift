@@ -15,10 +15,10 @@ extension WorkQueue {
         switch call {
         case .append(let number, let batch, _): return admit(batch, number, from: guest)
         case .ask(let number, let question):
-            let respond = { [self] (answer: Answer) in
+            let respond = { [weak self, weak guest] (answer: Answer) in
                 var answer = answer
-                answer.consumerCount = takers.count
-                guest.send(.answer(number: number, answer))
+                answer.consumerCount = self?.takers.count ?? 0
+                guest?.send(.answer(number: number, answer))
             }
             return answer(question, of: guest, respond)
         default: preconditionFailure("changes have their own list")
@@ -27,8 +27,10 @@ extension WorkQueue {
 
     private func answer(_ question: Question, of guest: Guest, _ respond: @escaping (Answer) -> Void) -> Bool {
         switch question {
-        case .sync: respond(Answer())
-        case .flush: if guest.settledCount > guest.storedCount { storeNow { respond(Answer()) } } else { respond(Answer()) }
+        case .flush where guest.settledCount > guest.storedCount:
+            guest.flushes.append((guest.settledCount, { respond(Answer()) }))
+            storeNow {}
+        case .sync, .flush: respond(Answer())
         case .count:
             // What has expired or has no room does not count, nor what consumers take at once.
             dispatch()
@@ -88,19 +90,25 @@ extension WorkQueue {
         return true
     }
 
-    /// `then` runs when their dead letters are stored, so that publishers cannot outrun these.
+    /// While many dead letters are under way, `then` waits for these, so that publishers cannot outrun them.
     private func reject(_ records: [Record], then: @escaping () -> Void) {
         guard settings.overflow == .rejectAndBury else { return then() }
+        let mustWait = buryingWeight >= WorkQueue.buryingMax
         var remaining = records.count
-        for record in records {
-            host.bury(Message.of(record, in: queue.name), of: queue, .length) { _ in
-                remaining -= 1
-                if remaining == 0 { then() }
+        for message in records.map({ Message.of($0, in: queue.name) }) {
+            buryingWeight += message.weight
+            host.bury(message, of: queue, .length) { [self] _ in
+                (remaining, buryingWeight) = (remaining - 1, buryingWeight - message.weight)
+                if remaining == 0, mustWait { then() }
+                host.leaders.markDue(queue.id)
             }
         }
+        if !mustWait { then() }
     }
 
-    func append(_ batch: ByteSlice, _ number: Int64, weighing: (count: Int, bytes: Int) = (0, 0), isRepeated: Bool, from guest: Guest) {
+    func append(
+        _ batch: ByteSlice, _ number: Int64, weighing: (count: Int, bytes: Int) = (0, 0), isRepeated: Bool, from guest: Guest
+    ) {
         if isRepeated, lastBatches[guest.node] == number { return guest.send(.appended(number: number, .stored)) }
         appending = (appending.count + weighing.count, appending.bytes + weighing.bytes)
         store.append(batch) { [self] verdict in

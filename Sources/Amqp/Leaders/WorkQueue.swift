@@ -20,7 +20,9 @@ final class WorkQueue: QueueLeader {
     struct Hold {
         let mark: MessageMark
         let node: NodeId
-        /// Nil after a get.
+        /// 0 after a get.
+        let consumer: Int64
+        /// Nil also when the consumer is cancelled.
         let taker: Taker?
     }
 
@@ -109,6 +111,8 @@ final class WorkQueue: QueueLeader {
 
     func close() {
         isClosed = true
+        // The next leader decides anew.
+        queue.doomedIn = nil
         if let expiryTimer { host.loop.cancel(expiryTimer.token) }
         store.close()
     }
@@ -118,7 +122,7 @@ final class WorkQueue: QueueLeader {
     private func apply(_ call: QueueCall, of guest: Guest) {
         switch call {
         case .attach(let attachment): replace(guest.node, by: (guest, attachment))
-        case .settle(let ids, _, let settlement): settle(ids, settlement, by: guest)
+        case .settle(let ids, let consumer, let settlement): settle(ids, settlement, by: guest, consumer)
         case .cancel(let id):
             takers.removeAll { $0.guest === guest && $0.terms.id == id }
             markUsed()
@@ -137,17 +141,20 @@ final class WorkQueue: QueueLeader {
             let added = attachment.consumers.map { Taker(guest, $0) }
             let byId = Dictionary(added.map { ($0.terms.id, $0) }) { first, _ in first }
             for (mark, consumer) in attachment.claims where former.removeValue(forKey: mark.id) != nil || store.hold(mark) {
-                holds[mark.id] = Hold(mark: mark, node: node, taker: byId[consumer])
+                holds[mark.id] = Hold(mark: mark, node: node, consumer: consumer, taker: byId[consumer])
                 byId[consumer]?.heldCount += 1
             }
             for taker in added {
                 // The active consumer stays so.
                 let wasFirst = order.first.map { $0.guest.node == node && $0.terms.id == taker.terms.id } ?? false
-                add(taker, isFirst: settings.hasOneActiveConsumer && (wasFirst || taker.heldCount > 0 && takers.first?.heldCount ?? 0 == 0))
+                add(
+                    taker,
+                    isFirst: settings.hasOneActiveConsumer && (wasFirst || taker.heldCount > 0 && takers.first?.heldCount ?? 0 == 0)
+                )
             }
             for (id, settlement) in attachment.unstored {
                 former[id] = nil
-                settle([id], settlement, by: guest)
+                settle([id], settlement, by: guest, 0)
             }
         }
         for id in former.keys { holds[id] = nil }
@@ -161,11 +168,12 @@ final class WorkQueue: QueueLeader {
         takers.insert(taker, at: isFirst ? 0 : last.map { $0 + 1 } ?? 0)
     }
 
-    private func settle(_ ids: [Int64], _ settlement: Settlement, by guest: Guest) {
+    private func settle(_ ids: [Int64], _ settlement: Settlement, by guest: Guest, _ consumer: Int64) {
         var marks: [MessageMark] = []
         for id in ids {
             if let hold = holds[id] {
-                guard hold.node == guest.node else { continue }
+                // A channel may still have a tag from before the message was given to another.
+                guard hold.node == guest.node, settlement.mustBeStored || hold.consumer == consumer else { continue }
                 holds[id] = nil
                 hold.taker?.heldCount -= 1
                 marks.append(hold.mark)
@@ -176,7 +184,9 @@ final class WorkQueue: QueueLeader {
         }
         switch settlement {
         case .done: store.finish(marks.map(\.id), nil)
-        case .rejected: giveUp(marks.map(\.id), .rejected)
+        case .rejected:
+            if settings.deadLetterExchange != nil { for mark in marks { guest.rejections[mark.id] = guest.settledCount } }
+            giveUp(marks.map(\.id), .rejected)
         case .requeued, .unsent: takeBack(marks, wereSent: settlement == .requeued)
         }
         if settlement.mustBeStored { guest.settledCount += ids.count }
@@ -186,7 +196,9 @@ final class WorkQueue: QueueLeader {
     private func takeBack(_ marks: [MessageMark], wereSent: Bool) {
         guard !marks.isEmpty else { return }
         var marks = marks
-        let count = wereSent && settings.returnsMax < .max ? marks.partition { store.deliveryCount($0.id) > settings.returnsMax } : marks.count
+        let count =
+            wereSent && settings.returnsMax < .max
+            ? marks.partition { store.deliveryCount($0.id) > settings.returnsMax } : marks.count
         store.release(Array(marks[..<count]), wereSent: wereSent)
         giveUp(marks[count...].map(\.id).sorted(), .returns)
         storeSoon(0)
@@ -195,7 +207,7 @@ final class WorkQueue: QueueLeader {
     // MARK: Storing
 
     func storeSoon(_ count: Int) {
-        guard queue.home == nil else { return }
+        guard queue.home == nil else { return storeNow {} }
         unstoredCount += count
         guard unstoredCount < WorkQueue.unstoredMax else { return storeNow {} }
         guard !willStore else { return }
@@ -208,13 +220,14 @@ final class WorkQueue: QueueLeader {
 
     /// `then` runs when all changes so far are stored, unless this leader ends before that.
     func storeNow(then: @escaping () -> Void) {
-        let settled = guests.all.map { ($0, $0.settledCount) }
+        let settled = guests.all.map { ($0, $0.rejections.values.min() ?? $0.settledCount) }
         unstoredCount = 0
         store.store { [self] isStored in
             guard isStored else { return after(.milliseconds(100)) { $0.storeNow(then: then) } }
-            for (guest, count) in settled where count > guest.storedCount && queue.home == nil {
+            for (guest, count) in settled where count > guest.storedCount {
                 guest.storedCount = count
-                guest.send(.stored(count: count))
+                if queue.home == nil { guest.send(.stored(count: count)) }
+                while guest.flushes.first?.count ?? .max <= count { guest.flushes.removeFirst().respond() }
             }
             then()
         }

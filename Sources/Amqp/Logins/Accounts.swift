@@ -38,14 +38,16 @@ struct Accounts: Sendable {
 
     private var configuration: NodeConfiguration { replicas.node.configuration }
     private var defaultUser: String { configuration["martlet.amqp.default.user"] ?? "" }
-    private var defaultHost: Name { Name((configuration["martlet.amqp.default.vhost"] ?? "/").utf8) }
+    var defaultHost: Name { Name((configuration["martlet.amqp.default.vhost"] ?? "/").utf8) }
 
     /// `principal` is what TLS has found out. `isLocal`: the client is on the machine of the node.
     func check(_ claim: Claim, principal: Principal, isLocal: Bool) -> Verdict {
         guard case .password(let user, let password) = claim else {
             return principal == .anonymous ? .refused("EXTERNAL needs a certificate") : .accepted(Name(cutting: principal.name))
         }
-        guard let name = String(validating: user.bytes, as: UTF8.self), !name.isEmpty else { return .refused(Accounts.wrongPassword) }
+        guard let name = String(validating: user.bytes, as: UTF8.self), !name.isEmpty else {
+            return .refused(Accounts.wrongPassword)
+        }
         guard name != "guest" || isLocal || configuration.bool("martlet.amqp.guest.remote") else {
             return .refused("guest logs in only from the machine of the node: add a user, or set martlet.amqp.guest.remote=true")
         }
@@ -56,7 +58,9 @@ struct Accounts: Sendable {
         }
         let listed = configuration.saslListeners.compactMap { configuration.login($0, "PLAIN")?.users[name] }
         let own = name == defaultUser && listed.isEmpty ? [configuration["martlet.amqp.default.password"] ?? ""] : []
-        guard (listed + own).contains(where: { areEqual(Array($0.utf8), password) }) else { return .refused(Accounts.wrongPassword) }
+        guard (listed + own).contains(where: { areEqual(Array($0.utf8), password) }) else {
+            return .refused(Accounts.wrongPassword)
+        }
         guard own.isEmpty || isTrusted(user) || ["/", defaultHost].contains(where: { hasRights(user, in: $0) }) else {
             return .refused("\(name) cannot log in at a node with an authorizer before it has rights: martlet amqp rights set")
         }
@@ -65,7 +69,8 @@ struct Accounts: Sendable {
 
     private static func matches(_ password: [UInt8], _ stored: UserScramCredentialRecord, _ mechanism: ScramMechanism) -> Bool {
         let (salt, iterations) = (stored.salt.array, Int(stored.iterations))
-        guard let text = String(validating: password, as: UTF8.self), let salted = try? mechanism.salted(text, salt, iterations: iterations),
+        guard let text = String(validating: password, as: UTF8.self),
+            let salted = try? mechanism.salted(text, salt, iterations: iterations),
             let given = try? ScramCredential(mechanism, saltedPassword: salted, salt: salt, iterations: iterations)
         else { return false }
         return areEqual(given.storedKey, stored.storedKey.array)

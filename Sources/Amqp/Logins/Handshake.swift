@@ -116,7 +116,8 @@ struct Handshake {
             return parts.count == 3 && parts[1].count <= 255 ? .password(user: Name(parts[1]), Array(parts[2])) : nil
         case "AMQPLAIN":
             var reader = FieldReader(ByteSlice(response))
-            guard let fields = try? reader.fields(), let user = fields["LOGIN"]?.name, case .text(let password) = fields["PASSWORD"] else {
+            guard let fields = try? reader.fields(), let user = fields["LOGIN"]?.name, case .text(let password) = fields["PASSWORD"]
+            else {
                 return nil
             }
             return .password(user: user, password)

@@ -15,7 +15,9 @@ struct MailReader {
 
     mutating func number() throws -> Int64 { try reader.readVarlong("number") }
     mutating func count() throws -> Int { Int(try Int32(exactly: number()).flatMap { $0 < 0 ? nil : $0 }.given()) }
-    fileprivate mutating func id() throws -> Int64 { if case let id = try number(), (0..<1 << 62).contains(id) { id } else { throw UnreadableMail() } }
+    fileprivate mutating func id() throws -> Int64 {
+        if case let id = try number(), (0..<1 << 62).contains(id) { id } else { throw UnreadableMail() }
+    }
     fileprivate mutating func client() throws -> UInt64 { UInt64(bitPattern: try number()) }
     fileprivate mutating func uuid() throws -> Uuid { try reader.readUuid("id") }
     fileprivate mutating func bytes() throws -> ByteSlice { try reader.readSlice(count(), "bytes") }
@@ -73,7 +75,8 @@ struct MailReader {
     }
 
     private mutating func terms() throws -> ConsumerTerms {
-        var terms = try ConsumerTerms(id: number(), client: client(), prefetch: count(), priority: Int(number()), isExclusive: number() != 0)
+        var terms = try ConsumerTerms(
+            id: number(), client: client(), prefetch: count(), priority: Int(number()), isExclusive: number() != 0)
         switch try number() {
         case 0: terms.start = .next
         case 1: terms.start = .last
@@ -166,7 +169,9 @@ extension ByteWriter {
             put(counts: 0, attachment.consumers.count)
             for terms in attachment.consumers { put(terms) }
             put(counts: attachment.claims.count)
-            for (mark, consumer) in attachment.claims { put(mark.id, Int64(mark.bodyCount), Int64((mark.priority ?? -1) + 1), consumer) }
+            for (mark, consumer) in attachment.claims {
+                put(mark.id, Int64(mark.bodyCount), Int64((mark.priority ?? -1) + 1), consumer)
+            }
             put(counts: attachment.unstored.count)
             for (id, settlement) in attachment.unstored { put(id, settlement.rawValue) }
         case .append(let number, let batch, let isRepeated):

@@ -50,7 +50,9 @@ final class Exchange {
         guard let kind = Kind(rawValue: declaration.type.description) else {
             throw AmqpError(.preconditionFailed, "unknown exchange type '\(declaration.type)'")
         }
-        (self.id, self.declaration, self.kind, alternate) = (id, declaration, kind, declaration.arguments["alternate-exchange"]?.name)
+        (self.id, self.declaration, self.kind, alternate) = (
+            id, declaration, kind, declaration.arguments["alternate-exchange"]?.name
+        )
         if let given = declaration.arguments["alternate-exchange"], alternate == nil {
             throw AmqpError(
                 .preconditionFailed,
@@ -81,7 +83,8 @@ final class Exchange {
     /// Throws if the exchange cannot have the binding.
     func check(_ binding: Binding) throws(AmqpError) {
         guard try filter(binding) != nil, comparedSize + binding.size > Exchange.comparedMax else { return }
-        throw AmqpError(.preconditionFailed, "the patterns and headers in the bindings of \(title) may have \(Exchange.comparedMax) words")
+        throw AmqpError(
+            .preconditionFailed, "the patterns and headers in the bindings of \(title) may have \(Exchange.comparedMax) words")
     }
 
     func add(_ binding: Binding) throws(AmqpError) {
@@ -109,13 +112,17 @@ final class Exchange {
     func destinations(_ keys: [Name], _ properties: Properties) -> [Destination] {
         guard kind != .consistentHash else {
             let digest = lastingDigest(hashed(keys[0], properties))
-            let ranks = compared.lazy.compactMap { if case .share(let share) = $1 { ($0.destination, share.rank(digest)) } else { nil } }
+            let ranks = compared.lazy.compactMap {
+                if case .share(let share) = $1 { ($0.destination, share.rank(digest)) } else { nil }
+            }
             return ranks.min { $0.1 < $1.1 }.map { [$0.0] } ?? []
         }
         var found = (kind == .fanout ? [""] : keys).flatMap { byKey[$0]?.map(\.destination) ?? [] }
         guard !compared.isEmpty else { return found }
         let words = keys.map(TopicPattern.words)
-        let fields = kind == .headers ? Dictionary((properties.headers?.fields ?? []).map { ($0.name, $0.value) }) { first, _ in first } : [:]
+        let fields =
+            kind == .headers
+            ? Dictionary((properties.headers?.fields ?? []).map { ($0.name, $0.value) }) { first, _ in first } : [:]
         for (binding, filter) in compared {
             let matches =
                 switch filter {

@@ -108,7 +108,8 @@ package struct PrincipalRules: Sendable {
         let bytes = Array(name.utf8)
         for rule in rules {
             guard case .pattern(let pattern, let parts, let letterCase) = rule else { return name }
-            guard try PrincipalRules.checked({ () throws(NamePatternProblem) in try pattern.match(bytes, isWhole: true) }) != nil else { continue }
+            guard try PrincipalRules.checked({ () throws(NamePatternProblem) in try pattern.match(bytes, isWhole: true) }) != nil
+            else { continue }
             let user = String(decoding: try PrincipalRules.replaced(bytes, pattern, parts), as: UTF8.self)
             return letterCase == .lower ? user.lowercased() : letterCase == .upper ? user.uppercased() : user
         }
@@ -128,7 +129,10 @@ package struct PrincipalRules: Sendable {
     private static func replaced(_ name: [UInt8], _ pattern: JavaPattern, _ parts: [Part]) throws(SecurityError) -> [UInt8] {
         var result: [UInt8] = []
         var (done, start) = (0, 0)
-        while start <= name.count, let groups = try checked({ () throws(NamePatternProblem) in try pattern.match(name, from: start) }), let match = groups[0] {
+        while start <= name.count,
+            let groups = try checked({ () throws(NamePatternProblem) in try pattern.match(name, from: start) }),
+            let match = groups[0]
+        {
             result += name[done..<match.lowerBound]
             for part in parts {
                 switch part {

@@ -25,6 +25,8 @@ package enum ConfigResource: Hashable, Sendable {
     case rejections(NodeId)
     /// Which metrics clients shall push, by the name of the subscription.
     case subscription(String)
+    /// The definitions of AMQP in a cluster of Martlet.
+    case amqp
 
     var type: Int8 {
         switch self {
@@ -38,6 +40,7 @@ package enum ConfigResource: Hashable, Sendable {
         case .events: DescribeConfigsRequest.eventsType
         case .rejections: DescribeConfigsRequest.rejectionsType
         case .subscription: 16
+        case .amqp: DescribeConfigsRequest.amqpType
         }
     }
 
@@ -45,6 +48,7 @@ package enum ConfigResource: Hashable, Sendable {
         switch self {
         case .topic(let name), .group(let name), .shareRecords(let name, _), .clientMetrics(let name, _), .subscription(let name):
             name
+        case .amqp: ""
         case .broker(let id): id.map { "\($0)" } ?? ""
         case .metrics(let id), .connections(let id), .events(let id), .rejections(let id): "\(id)"
         }
@@ -60,6 +64,7 @@ package enum ConfigResource: Hashable, Sendable {
             .rejections(let id):
             "broker \(id)"
         case .subscription(let name): "subscription '\(name)'"
+        case .amqp: "the definitions of AMQP"
         }
     }
 
@@ -69,7 +74,7 @@ package enum ConfigResource: Hashable, Sendable {
         case .broker(let id?), .metrics(let id), .shareRecords(_, let id), .clientMetrics(_, let id), .connections(let id),
             .events(let id), .rejections(let id):
             .node(id)
-        case .topic, .group, .broker, .subscription: .any
+        case .topic, .group, .broker, .subscription, .amqp: .any
         }
     }
 }

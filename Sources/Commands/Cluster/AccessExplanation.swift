@@ -3,6 +3,7 @@
 
 import Access
 import Basics
+import Bytes
 import Client
 
 extension AccessCommand {

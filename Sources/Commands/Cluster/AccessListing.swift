@@ -2,6 +2,7 @@
 
 import Access
 import Basics
+import Bytes
 import Client
 
 extension AccessCommand {

@@ -1,6 +1,7 @@
 // `martlet cluster …`: commands for the whole cluster.
 
 import Basics
+import Bytes
 import Client
 
 package enum ClusterCommand {

@@ -1,6 +1,7 @@
 // `martlet cluster elect`: elections of partition leaders (KIP-460).
 
 import Basics
+import Bytes
 import Client
 import WireProtocol
 

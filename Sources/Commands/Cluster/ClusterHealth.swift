@@ -1,6 +1,7 @@
 // `martlet cluster health` prints the problems of the cluster and sets an exit code; `martlet cluster status` prints counts.
 
 import Basics
+import Bytes
 import Client
 import Reactor
 

@@ -1,6 +1,7 @@
 // `martlet cluster nodes`: lists the registered brokers.
 
 import Basics
+import Bytes
 import Client
 import Environment
 

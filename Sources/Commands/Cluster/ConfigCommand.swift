@@ -1,6 +1,7 @@
 // `martlet config check`: checks the configuration of a node without starting it.
 
 import Basics
+import Bytes
 import Configuration
 import Reactor
 

@@ -2,6 +2,7 @@
 // as a broker that is down, are in `martlet cluster health`.
 
 import Basics
+import Bytes
 import Client
 import Environment
 

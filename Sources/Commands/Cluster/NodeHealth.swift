@@ -2,6 +2,7 @@
 // client.
 
 import Basics
+import Bytes
 import Configuration
 import Environment
 import Http

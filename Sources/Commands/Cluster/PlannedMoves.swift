@@ -2,6 +2,7 @@
 // `decommission` use it.
 
 import Basics
+import Bytes
 import Client
 import Reactor
 import WireProtocol

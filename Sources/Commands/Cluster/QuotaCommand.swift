@@ -1,6 +1,7 @@
 // `martlet quota …`: limits for what clients send, fetch and change.
 
 import Basics
+import Bytes
 import Client
 
 package enum QuotaCommand {

@@ -1,6 +1,7 @@
 // `martlet transaction …`: transactions of producers, those that hang, and their end by hand.
 
 import Basics
+import Bytes
 import Client
 import Environment
 import Reactor

@@ -1,6 +1,7 @@
 // Finds the command that the arguments name, runs it, or prints help.
 
 import Basics
+import Bytes
 import Reactor
 
 package struct CommandTable: Sendable {

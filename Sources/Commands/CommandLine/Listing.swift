@@ -1,6 +1,7 @@
 // Rows that a command prints as a table or as JSON. One list of columns has both.
 
 import Basics
+import Bytes
 
 struct Listing<Row> {
     struct Column {
@@ -29,7 +30,8 @@ struct Listing<Row> {
     private let rows: [Row]
     private let columns: [Column]
 
-    init(_ rows: [Row], _ columns: Column...) { (self.rows, self.columns) = (rows, columns) }
+    init(_ rows: [Row], columns: [Column]) { (self.rows, self.columns) = (rows, columns) }
+    init(_ rows: [Row], _ columns: Column...) { self.init(rows, columns: columns) }
 
     /// Prints as `--output` and `--no-headers` ask. `document` puts the list into a greater JSON value.
     func print(_ arguments: Arguments, document: (Json) -> Json = { $0 }) throws {

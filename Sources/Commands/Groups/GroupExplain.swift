@@ -1,6 +1,7 @@
 // `martlet group explain`: prints the recent history of a group.
 
 import Basics
+import Bytes
 import Client
 
 enum GroupExplain {

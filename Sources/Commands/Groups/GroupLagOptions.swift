@@ -1,6 +1,7 @@
 // The options and the loop of `group describe` and `offsets -g`, which print the lag once or repeatedly.
 
 import Basics
+import Bytes
 import Client
 import Environment
 import Reactor

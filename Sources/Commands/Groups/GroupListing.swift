@@ -1,6 +1,7 @@
 // Formats groups, members and lag as tables and JSON.
 
 import Basics
+import Bytes
 import Client
 import Reactor
 

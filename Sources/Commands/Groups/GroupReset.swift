@@ -3,6 +3,7 @@
 // An offset outside of a partition becomes its start or end. The new offsets are in `ResetTarget`.
 
 import Basics
+import Bytes
 import Client
 import Reactor
 import WireProtocol

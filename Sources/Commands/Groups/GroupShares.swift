@@ -2,6 +2,7 @@
 // beside the lag.
 
 import Basics
+import Bytes
 import Client
 import Configuration
 import Environment

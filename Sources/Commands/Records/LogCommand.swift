@@ -3,6 +3,7 @@
 // Both commands lock the log directory, so that no broker changes it meanwhile. `verify --online` takes no lock and only reads.
 
 import Basics
+import Bytes
 import Environment
 import Log
 import Reactor

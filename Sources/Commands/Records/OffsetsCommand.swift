@@ -2,6 +2,7 @@
 // a log file by `SegmentDump`.
 
 import Basics
+import Bytes
 import Client
 import Environment
 import Reactor

@@ -1,6 +1,7 @@
 // `martlet queue …`: the commands for queues. The queue `jobs` is the topic and the share group `queue.jobs`.
 
 import Basics
+import Bytes
 import Client
 import Configuration
 import Reactor

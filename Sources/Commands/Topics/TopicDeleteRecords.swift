@@ -1,6 +1,7 @@
 // `martlet topic delete-records`: deletes the oldest records of partitions. Prints the plan; `--execute` applies it.
 
 import Basics
+import Bytes
 import Client
 import Environment
 import Reactor

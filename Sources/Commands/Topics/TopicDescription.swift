@@ -1,6 +1,7 @@
 // The output of `martlet topic describe`.
 
 import Basics
+import Bytes
 import Client
 import WireProtocol
 

@@ -1,6 +1,7 @@
 // `martlet topic list` and `martlet topic describe`. `TopicDescription` formats the output of `describe`.
 
 import Basics
+import Bytes
 import Client
 import Reactor
 import WireProtocol

@@ -241,6 +241,12 @@ package final class LogFolder: Sendable {
         return found
     }
 
+    /// The offset below which one log was durable, without a read of the other checkpoints.
+    package func readRecoveryPoint(of partition: TopicPartition) throws(StorageError) -> Offset? {
+        var unreadable: [UnreadableCheckpoint] = []
+        return try read(LogFolder.recoveryPoints, &unreadable).offsets { _ in nil }[partition]
+    }
+
     private func read(_ name: String, _ unreadable: inout [UnreadableCheckpoint]) throws(StorageError) -> OffsetCheckpoint {
         do throws(StorageError) {
             return try OffsetCheckpoint(reading: path + "/" + name, fileSystem) ?? OffsetCheckpoint()

@@ -3,6 +3,7 @@
 
 import Authorization
 import Basics
+import ClusterImage
 import Configuration
 import Environment
 import Peers
@@ -165,6 +166,13 @@ extension AddRaftVoterRequest: ControllerRequest {
         guard voter.isComplete(for: driver) else { return completion(.success(errorResponse(.invalidRequest))) }
         if let error = driver.quorum.voterChangeError(for: .add(voter), now: driver.loop.now) {
             return completion(.success(errorResponse(error.code)))
+        }
+        guard driver.publishedImage.martletVersion(of: voter.key.id) != nil || !driver.publishedImage.hasAmqpDefinitions else {
+            var response = errorResponse(.invalidRequest)
+            response.errorMessage =
+                "Node \(voterId) has not registered as this release of Martlet, and could drop the definitions of AMQP from its snapshots."
+                + " Upgrade it; or save them with martlet amqp export, and delete them."
+            return completion(.success(response))
         }
         let deadline = driver.loop.now + .milliseconds(max(0, timeoutMs))
         voter.fetchVersions(driver) { result in

@@ -139,7 +139,7 @@ package struct MetadataLoader: Sendable {
     private func openLog(
         start: Offset?, snapshot: Offset, epochMax: LeaderEpoch
     ) throws(StorageError) -> PartitionLog {
-        let checkpointed = try folder.readCheckpoints().recoveryPoints[MetadataStore.partition] ?? .zero
+        let checkpointed = try folder.readRecoveryPoint(of: MetadataStore.partition) ?? .zero
         let recoveryPoint = replay.voters.latest.voters.count > 1 ? checkpointed : max(checkpointed, snapshot)
         if start == nil, checkpointed > snapshot {
             throw .malformed(

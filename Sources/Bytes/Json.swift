@@ -1,8 +1,5 @@
 // JSON output (RFC 8259). Numbers are texts, so that 64-bit integers keep all digits.
 
-import Bytes
-import Client
-
 /// A JSON value for output.
 package indirect enum Json: Sendable {
     case null
@@ -24,7 +21,7 @@ package indirect enum Json: Sendable {
         return String(decoding: bytes, as: UTF8.self)
     }
 
-    func append(to bytes: inout [UInt8]) {
+    package func append(to bytes: inout [UInt8]) {
         switch self {
         case .null: bytes += "null".utf8
         case .bool(let value): bytes += (value ? "true" : "false").utf8
