@@ -167,6 +167,25 @@ def test_a_publish_elsewhere_follows_a_binding_as_soon_as_it_is_answered(cluster
     assert Consumer(channels[2], "routed").bodies(12) == numbers(12)
 
 
+def test_bindings_and_unfinished_messages_outlast_the_death_of_all_nodes(cluster):
+    _, near, _ = cluster.declare("lasting")
+    writer = cluster.channel(near)
+    writer.exchange_declare("lasting", "direct", durable=True)
+    writer.queue_bind("lasting", "lasting", "key")
+    publish(writer, "key", numbers(4), "lasting")
+    worker = Consumer(writer.connection.channel(), "lasting", prefetch=2)
+    worker.channel.tx_select()
+    assert worker.bodies(2) == numbers(2)
+    worker.acknowledge()
+    worker.channel.tx_commit()
+    for node in cluster.nodes:
+        node.kill()
+    cluster.revive()
+    for number, node in enumerate(cluster.nodes, 4):
+        publish(cluster.channel(node), "key", [str(number)], "lasting")
+    assert Consumer(cluster.channel(near), "lasting").bodies(5) == numbers(2, 7)
+
+
 @pytest.mark.parametrize("name", ["", "mine"])
 def test_an_exclusive_queue_is_written_to_from_everywhere_and_read_by_its_owner(cluster, name):
     home, *others = cluster.nodes
@@ -292,6 +311,7 @@ class Storm:
         self.confirmed = set()
         self.committed = {}  # body: when the first commit of its acknowledgement was answered
         self.deliveries = []  # body, redelivered, a moment before the broker sent it, a moment after it came
+        self.without_credit = []
         self.progress = collections.Counter()  # by client
         self.mishaps = collections.Counter()
         self.publishers, self.workers = [], []
@@ -358,12 +378,13 @@ class Storm:
 
     def _work_on(self, channel, name, queue):
         # When each unit of credit was given: a delivery that uses it was sent later, however long it lay in a socket.
-        credit = collections.deque([next(self.clock)] * self.PREFETCH)
-        held = []
+        began, held = next(self.clock), []
+        credit = collections.deque([began] * self.PREFETCH)
 
         def note(_, method, __, body):
-            assert credit, "more deliveries than the prefetch allows"
-            self.deliveries.append((body.decode(), method.redelivered, credit.popleft(), next(self.clock)))
+            if not credit:
+                self.without_credit.append(body.decode())
+            self.deliveries.append((body.decode(), method.redelivered, credit.popleft() if credit else began, next(self.clock)))
             held.append((method.delivery_tag, body.decode()))
 
         channel.tx_select()
@@ -408,7 +429,8 @@ class Storm:
                 (body, method.redelivered, before, next(self.clock)) for body, method, _ in rest.got if body != "end"]
 
     def faults(self):
-        found = {"confirmed and lost": sorted(self.lost()), "came after its commit": [], "came again without the mark": []}
+        found = {"confirmed and lost": sorted(self.lost()), "came after its commit": [], "came again without the mark": [],
+                 "came beyond the prefetch": self.without_credit}
         first_came, unmarked = {}, set()
         for body, redelivered, sent_after, came in sorted(self.deliveries, key=lambda delivery: delivery[3]):
             if self.committed.get(body, came) < sent_after:
