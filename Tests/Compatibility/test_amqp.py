@@ -22,7 +22,7 @@ def make_amqp(make_broker):
     def make(*settings):
         port = free_port()
         broker = make_broker(f"martlet.amqp.listeners=AMQP://127.0.0.1:{port}", *settings)
-        until(lambda: "AMQP queues are in the memory" in broker.log.read_text(), 30)
+        until(lambda: f"amqp://127.0.0.1:{port}" in broker.log.read_text(), 30)
         broker.amqp_port, broker.url = port, f"amqp://guest:guest@127.0.0.1:{port}//"
         return broker
     return make
@@ -42,9 +42,10 @@ def channel(amqp):
     return connect(amqp).channel()
 
 
-def declare(channel, name="", **arguments):
+def declare(channel, name="", temporary=False, **arguments):
+    """A temporary queue is in memory, any other one a log."""
     arguments = {f"x-{key}".replace("_", "-"): value for key, value in arguments.items()}
-    return channel.queue_declare(name, arguments=arguments).method.queue
+    return channel.queue_declare(name, auto_delete=temporary, arguments=arguments).method.queue
 
 
 def count(channel, queue):
@@ -91,19 +92,26 @@ def rest(link):
 
 # Connections
 
-def test_there_is_no_listener_unless_it_is_asked_for(broker):
-    until(lambda: "started" in broker.log.read_text())
-    assert "AMQP" not in broker.log.read_text()
+def test_a_taken_port_ends_only_a_node_that_has_asked_for_it(make_broker, tmp_path):
+    # At most one of them has the usual port, whoever else is on the machine.
+    log = [make_broker() for _ in range(2)][0].log
+    until(lambda: log.read_text().count(" started ") == 2)
+    assert "its usual port is taken" in log.read_text() and log.read_text().count("AMQP") == 2
+    with socket.create_server(("127.0.0.1", port := free_port())):
+        done = subprocess.run([BINARY, "broker", "--set", f"log.dirs={tmp_path}/other", "--set",
+                               f"listeners=PLAINTEXT://127.0.0.1:{free_port()}", "--set", "martlet.admin.listener=", "--set",
+                               f"martlet.amqp.listeners=AMQP://127.0.0.1:{port}"], capture_output=True, text=True, timeout=60)
+    assert done.returncode != 0 and f"AMQP://127.0.0.1:{port}" in done.stderr
 
 
-@pytest.mark.parametrize("value, words", [("AMQPS://:5671", "no TLS for AMQP"), ("5672", "such as AMQP://127.0.0.1:5672")])
+@pytest.mark.parametrize("value, words", [("AMQPS://:5671", "AMQPS cannot have TLS"), ("5672", "such as AMQP://127.0.0.1:5672")])
 def test_a_wrong_listener_is_explained(tmp_path, value, words):
     done = subprocess.run([BINARY, "broker", "--set", f"log.dirs={tmp_path}", "--set", f"martlet.amqp.listeners={value}"],
                           capture_output=True, text=True, timeout=60)
     assert done.returncode != 0 and words in done.stderr
 
 
-def test_only_guest_logs_in_and_not_at_a_node_with_an_authorizer(make_amqp):
+def test_guest_logs_in_but_not_at_a_node_with_an_authorizer(make_amqp):
     amqp = make_amqp()
     with pytest.raises(ProbableAuthenticationError, match="ACCESS_REFUSED"):
         connect(amqp, credentials=pika.PlainCredentials("guest", "other"))
@@ -249,17 +257,20 @@ def test_consumers_take_turns_within_their_prefetch_and_get_what_another_has_hel
     assert [(body, method.redelivered) for method, body in first[2:]] == [("b", True), ("d", True)]
 
 
-def test_priorities_and_lengths(channel):
-    declare(channel, "ranked", max_priority=5)
+@pytest.mark.parametrize("temporary", [False, True], ids=["log", "memory"])
+def test_priorities_and_lengths(channel, temporary):
+    declare(channel, "ranked", temporary, max_priority=5)
     for body, priority in [("low", None), ("high", 9), ("middle", 2), ("top", 5)]:
         publish(channel, "ranked", body, priority=priority)
     assert drain(channel, "ranked") == ["high", "top", "middle", "low"]
     channel.confirm_delivery()
-    publish(channel, declare(channel, "short", max_length=2), *"abc")
+    publish(channel, declare(channel, "short", temporary, max_length=2), *"abc")
     assert drain(channel, "short") == ["b", "c"]
     with pytest.raises(NackError):
-        publish(channel, declare(channel, "strict", max_length=2, overflow="reject-publish"), *"abc")
+        publish(channel, declare(channel, "strict", temporary, max_length=2, overflow="reject-publish"), *"abc")
     assert drain(channel, "strict") == ["a", "b"]
+    publish(channel, declare(channel, "small", temporary, max_length_bytes=5), "aa", "bb", "cc")
+    assert drain(channel, "small") == ["bb", "cc"]
 
 
 def test_a_rejected_message_waits_in_another_queue_and_comes_again(channel):
@@ -279,6 +290,7 @@ def test_a_dead_letter_does_not_circle(channel):
         channel.queue_bind(queue, "amq.direct", queue)
         channel.queue_bind(declare(channel, "seen"), "amq.direct", queue)
     publish(channel, "a", "letter")
+    until(lambda: count(channel, "seen") == 2 and count(channel, "a") + count(channel, "b") == 0)
     assert drain(channel, "seen") == ["letter", "letter"]
 
 
@@ -309,7 +321,13 @@ def test_publishers_wait_while_the_queues_are_full_and_lose_nothing(make_amqp):
     sender.add_on_connection_blocked_callback(lambda *_: events.append("blocked"))
     sender.add_on_connection_unblocked_callback(lambda *_: events.append("unblocked"))
     bodies = [f"{number:1000}" for number in range(100)]
-    publish(sender.channel(), declare(channel, "q"), *bodies)
+    declare(channel, "q", temporary=True)
+    own = sender.channel()
+    for body in bodies[:70]:
+        publish(own, "q", body)
+        if count(own, "q") * 1500 > 100_000:
+            break
+    publish(own, "q", *bodies[bodies.index(body) + 1:])
     pump(sender, lambda: events)
     assert events == ["blocked"] and 50 < count(channel, "q") < 100
     got = consume(channel, "q", auto_ack=True)
@@ -322,14 +340,14 @@ def test_a_transaction_counts_for_each_of_its_queues_and_keeps_no_publisher_wait
     amqp = make_amqp("martlet.amqp.queues.max.bytes=100000")
     wide, held, channel = (connect(amqp).channel() for _ in range(3))
     for _ in range(100):
-        wide.queue_bind(declare(wide), "amq.fanout")
+        wide.queue_bind(declare(wide, temporary=True), "amq.fanout")
     wide.tx_select()
     with pytest.raises(ChannelClosedByBroker, match="no room for this transaction"):
         for _ in range(20):
             wide.basic_publish("amq.fanout", "", "")
         wide.tx_commit()
     held.tx_select()
-    publish(held, declare(held, "q"), bytes(95_000))
+    publish(held, declare(held, "q", temporary=True), bytes(95_000))
     count(held, "q")
     publish(channel, "q", bytes(10_000))
     assert count(channel, "q") == 1
@@ -383,7 +401,7 @@ def test_a_consumer_that_does_not_read_leaves_the_messages_in_their_queue(amqp, 
     received = 0
     while received < 400 * 100_000:
         received += len(link.recv(1 << 20))
-    assert count(channel, "q") == 0
+    until(lambda: count(channel, "q") == 0)
 
 
 # Libraries on top

@@ -69,12 +69,18 @@ extension AmqpChannel {
     /// The queue of `consumer` was deleted.
     func handleEndOfQueue(_ consumer: Consumer) {
         remove(consumer)
-        guard client.terms.takesCancels else { return }
-        client.send(
-            Frame.method(MethodId(60, 30), on: number) {
-                $0.write(name: consumer.tag)
-                $0.write(bits: true)
-            })
+        if client.terms.takesCancels { endedTags.append(consumer.tag) }
+        if !isWaiting { sendCancels() }
+    }
+
+    func sendCancels() {
+        for tag in exchange(&endedTags, with: []) where isOpen && consumers[tag] == nil {
+            client.send(
+                Frame.method(MethodId(60, 30), on: number) {
+                    $0.write(name: tag)
+                    $0.write(bits: true)
+                })
+        }
     }
 
     func remove(_ consumer: Consumer) {

@@ -7,6 +7,7 @@ import ClusterImage
 import Metadata
 import Operations
 import Replicas
+import Shares
 
 extension AmqpChannel {
     private func commit(_ change: DefinitionChange, _ method: ClientMethod, then: @escaping () throws(AmqpError) -> Void)
@@ -148,6 +149,7 @@ extension AmqpChannel {
                     "\(Title.queue(declaration.name, in: declaration.host)) needs the topic \(declaration.topic), which is something else:"
                         + " delete that, or choose another name")
             }
+            if settings.kind != .stream { try requireShareGroups() }
             return DefinitionChange(creating: declaration, settings)
         }
         var (change, table) = (DefinitionChange(), declaration.table)
@@ -159,6 +161,16 @@ extension AmqpChannel {
         host.writer.remove(key, in: &change)
         change.setIfMissing(key, table.text)
         return change
+    }
+
+    /// What is done of a queue is the state of its share group.
+    private func requireShareGroups() throws(AmqpError) {
+        if let gap = host.node.featureGaps[.shareGroups], gap.isCertain {
+            throw AmqpError(.preconditionFailed, "no durable queue can be declared until \(gap.end)")
+        }
+        guard host.groups.isServed else {
+            throw AmqpError(.preconditionFailed, "durable queues need share groups: raise the feature share.version of the cluster to 1")
+        }
     }
 
     func purge(_ name: Name, _ method: ClientMethod) throws(AmqpError) {

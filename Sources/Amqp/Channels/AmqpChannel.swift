@@ -54,6 +54,8 @@ final class AmqpChannel {
     /// Commands behind one that waits.
     var backlog: [Command] = []
     private var waitCount = 0
+    /// Tags of consumers whose queues have ended while a method waits. Its response comes first.
+    var endedTags: [Name] = []
     /// The queues to which it has said something that has no answer.
     private var touched: [Uuid: QueueHandle] = [:]
     private var touchedMax = 1024
@@ -126,7 +128,9 @@ final class AmqpChannel {
             } catch {
                 if isOpen { client.fail(self, error.at(method.id)) }
             }
-            if !isWaiting { client.resume(exchange(&backlog, with: [])) }
+            guard !isWaiting else { return }
+            sendCancels()
+            client.resume(exchange(&backlog, with: []))
         }
     }
 

@@ -44,15 +44,17 @@ final class DefinitionTable {
 
     func apply(_ view: ClusterView) -> Changes {
         let former = exchange(&image, with: view.image)
+        // The first views of a node do not follow each other.
+        let changed = former.map { view.changes.since == $0.endOffset ? view.changes : ImageChanges(from: $0, to: view.image) }
         var (removed, added) = ([Entry](), [Entry]())
-        for shard in former == nil ? view.image.definitionShards : view.changes.groups.filter(DefinitionShard.isOne) {
+        for shard in changed?.groups.filter(DefinitionShard.isOne) ?? view.image.definitionShards {
             let (before, after) = (former?.configuration(.group, shard) ?? [:], view.image.configuration(.group, shard))
             removed += before.compactMap { key, value in after[key] == value ? nil : DefinitionKey(key).map { (key, $0, value) } }
             added += after.compactMap { key, value in before[key] == value ? nil : DefinitionKey(key).map { (key, $0, value) } }
         }
         for entry in removed { remove(entry) }
         if former?.brokers != view.image.brokers { for queue in queues.values where !isAtHome(queue) { abandon(queue) } }
-        let topics = former == nil ? Set(view.byId.keys) : view.changed.union(view.changes.topics)
+        let topics = changed.map { view.changed.union($0.topics) } ?? Set(view.image.topics.keys)
         // A deleted topic frees its name first.
         for id in topics where view.image.topics[id] == nil { updateTopic(id, nil) }
         for id in topics { if let topic = view.image.topics[id] { updateTopic(id, topic.name) } }

@@ -33,6 +33,8 @@ final class Guest {
     private unowned let host: AmqpHost
     /// False once it has a later term, or is forgotten.
     fileprivate(set) var isAttached = true
+    /// What each of its consumers holds, as its broker sees it.
+    private(set) var heldCounts: [Int64: Int] = [:]
     /// Its settlements that must be stored, and those of them that it knows to be.
     var settledCount = 0
     var storedCount = 0
@@ -43,6 +45,11 @@ final class Guest {
 
     fileprivate init(_ node: NodeId, term: Int64, of queue: Uuid, _ host: AmqpHost) {
         (self.node, self.term, self.queue, self.host) = (node, term, queue, host)
+    }
+
+    func countHeld(_ change: Int, by consumer: Int64) {
+        let count = heldCounts[consumer, default: 0] + change
+        heldCounts[consumer] = count > 0 && consumer != 0 ? count : nil
     }
 
     func send(_ event: QueueEvent) { if isAttached { host.mailroom.send(.event(queue: queue, term: term, event), to: node) } }
@@ -58,9 +65,10 @@ final class Guests {
 final class Taker {
     let guest: Guest
     var terms: ConsumerTerms
-    var heldCount = 0
 
     init(_ guest: Guest, _ terms: ConsumerTerms) { (self.guest, self.terms) = (guest, terms) }
+
+    var heldCount: Int { guest.heldCounts[terms.id] ?? 0 }
 }
 
 final class QueueLeaders {
@@ -144,9 +152,10 @@ final class QueueLeaders {
                 leaders[queue.id] = StreamLeader(queue, log, host)
                 return leaders[queue.id]
             }
-            let doubtEnd = served.updateValue(state.epoch, forKey: queue.id) == state.epoch ? end : state.epochStart.rawValue
+            let isAgain = served.updateValue(state.epoch, forKey: queue.id) == state.epoch
+            let (doubtEnd, isFirst) = (isAgain ? end : state.epochStart.rawValue, !isAgain && state.epoch.rawValue == 0 && state.epochStart == .zero)
             leaders[queue.id] = WorkQueue(
-                queue, LogStore(queue, log, doubtEnd: doubtEnd, host), rollCall: doubtEnd > log.start ? state.epoch : nil, host)
+                queue, LogStore(queue, log, doubtEnd: doubtEnd, host), rollCall: isFirst ? nil : state.epoch, host)
         }
         return leaders[queue.id]
     }
@@ -172,6 +181,8 @@ final class QueueLeaders {
             leader.guests.byNode.updateValue(Guest(node, term: term, of: id, host), forKey: node)?.isAttached = false
         }
         guard let leader = leaders[id], let guest = leader.guests.byNode[node], guest.term == term else { return }
+        if case .attach(let attachment) = call { for claim in attachment.claims { guest.countHeld(1, by: claim.consumer) } }
+        if case .settle(let ids, let consumer, _) = call { guest.countHeld(-ids.count, by: consumer) }
         leader.receive(call, from: guest)
         markDue(id)
     }
@@ -199,7 +210,7 @@ final class QueueLeaders {
     }
 
     func deliver(_ entry: QueuedMessage, to taker: Taker) {
-        taker.heldCount += 1
+        taker.guest.countHeld(1, by: taker.terms.id)
         unread[ClientKey(node: taker.guest.node, client: taker.terms.client), default: 0] += entry.message.weight
         taker.guest.send(.deliver(consumer: taker.terms.id, client: taker.terms.client, entry))
     }

@@ -31,9 +31,8 @@ final class StreamLeader: QueueLeader {
             for terms in attachment.consumers {
                 if case .offset(let next) = terms.start { readers.append((Taker(guest, terms), next)) }
             }
-            for claim in attachment.claims { taker(claim.consumer)?.heldCount += 1 }
         case .append(let number, let batch, _): log.append(batch) { guest.send(.appended(number: number, $0)) }
-        case .settle(let ids, let consumer, _): taker(consumer)?.heldCount -= ids.count
+        case .settle: break
         case .cancel(let id): readers.removeAll { $0.taker.guest === guest && $0.taker.terms.id == id }
         case .limit(let id, let prefetch): taker(id)?.terms.prefetch = prefetch
         case .ask(let number, .consume(let terms)):

@@ -41,7 +41,7 @@ extension WorkQueue {
     func hold(_ entry: QueuedMessage, by node: NodeId, _ taker: Taker?) -> Bool {
         let mark = entry.mark
         guard store.hold(mark) else { return false }
-        let former = holds.updateValue(Hold(mark: mark, node: node, consumer: taker?.terms.id ?? 0, taker: taker), forKey: entry.id)
+        let former = holds.updateValue(Hold(mark: mark, node: node, consumer: taker?.terms.id ?? 0), forKey: entry.id)
         precondition(former == nil, "a message is held by one broker at a time")
         return true
     }

@@ -22,8 +22,6 @@ final class WorkQueue: QueueLeader {
         let node: NodeId
         /// 0 after a get.
         let consumer: Int64
-        /// Nil also when the consumer is cancelled.
-        let taker: Taker?
     }
 
     let queue: QueueDefinition
@@ -139,10 +137,8 @@ final class WorkQueue: QueueLeader {
         if takers.count < order.count { markUsed() }
         if let (guest, attachment) = new {
             let added = attachment.consumers.map { Taker(guest, $0) }
-            let byId = Dictionary(added.map { ($0.terms.id, $0) }) { first, _ in first }
             for (mark, consumer) in attachment.claims where former.removeValue(forKey: mark.id) != nil || store.hold(mark) {
-                holds[mark.id] = Hold(mark: mark, node: node, consumer: consumer, taker: byId[consumer])
-                byId[consumer]?.heldCount += 1
+                holds[mark.id] = Hold(mark: mark, node: node, consumer: consumer)
             }
             for taker in added {
                 // The active consumer stays so.
@@ -172,10 +168,9 @@ final class WorkQueue: QueueLeader {
         var marks: [MessageMark] = []
         for id in ids {
             if let hold = holds[id] {
-                // A channel may still have a tag from before the message was given to another.
-                guard hold.node == guest.node, settlement.mustBeStored || hold.consumer == consumer else { continue }
+                // A channel may still have a tag from before the message was given to another. What it has done is done.
+                guard settlement.mustBeStored || hold.node == guest.node && hold.consumer == consumer else { continue }
                 holds[id] = nil
-                hold.taker?.heldCount -= 1
                 marks.append(hold.mark)
             } else if settlement.mustBeStored, case let mark = MessageMark(id: id, bodyCount: 0, priority: nil), store.hold(mark) {
                 // A former leader has delivered it, and nobody has it now.

@@ -11,7 +11,7 @@ package struct Properties: Equatable, Sendable {
         fileprivate var flag: UInt16 { 1 << (15 - rawValue) }
     }
 
-    var headers: FieldTable? {
+    package var headers: FieldTable? {
         didSet { unchanged = nil }
     }
     /// The bytes that were read, until something is set.

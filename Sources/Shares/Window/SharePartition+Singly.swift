@@ -29,7 +29,8 @@ extension SharePartition {
             extend(through: offset, held)
         } else {
             runs.change([offset...offset], { $0 }) { condition, _ in
-                held.expiry = condition.expiry
+                // The next write has how often it has come back.
+                (held.expiry, held.storage) = (condition.expiry, condition.storage)
                 condition = held
             }
         }

@@ -111,6 +111,8 @@ extension ShareWrite {
         }
         var batch = ShareStateBatch(
             first: run.first, last: run.last, state: outcome.state, deliveryCount: outcome.deliveryCount, notBefore: notBefore)
+        // Acquired is never stored: a later leader finds the record as it was before.
+        if outcome.state == .acquired { (batch.state, batch.deliveryCount) = (.available, outcome.deliveryCount - 1) }
         if outcome.state == .archiving, outcome.cause == .expired || outcome.cause == .overflow { batch.cause = outcome.cause }
         if let last = batches.last, last.last + 1 == batch.first, last.isLike(batch) {
             batches[batches.count - 1].last = batch.last

@@ -24,5 +24,8 @@ private func commands(in parts: [ByteSlice]) -> (count: Int, error: AmqpError.Co
 
 func fuzzProperties(_ bytes: [UInt8]) {
     guard let properties = try? Properties(ByteSlice(bytes)) else { return }
-    precondition((try? Properties(properties.encoded)) == properties, "properties are written as they were read")
+    // A change has them encoded anew.
+    var changed = properties
+    changed.headers = properties.headers
+    precondition((try? Properties(changed.encoded)) == properties, "properties are written as they were read")
 }

@@ -1,0 +1,206 @@
+"""What AMQP has from the log and the metadata: restarts, Kafka's clients on the same queue, users, rights, policies, TLS."""
+import collections
+import json
+import ssl
+import subprocess
+
+import pika
+import pytest
+from pika.exceptions import AMQPConnectionError, ChannelClosedByBroker, ConnectionClosedByBroker, ProbableAuthenticationError
+
+from conftest import free_port, until
+from share_groups import martlet, share_consumer
+from test_amqp import amqp, channel, connect, consume, count, declare, drain, make_amqp, publish, pump  # noqa: F401
+from test_queues import counts, kcat, take
+from test_tls import certificates  # noqa: F401
+
+# ruff: noqa: F811
+pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
+
+
+def start_again(broker):
+    broker.log.unlink()
+    broker.start()
+    until(lambda: " started " in broker.log.read_text())
+    return connect(broker).channel()
+
+
+def taken(channel, queue):
+    return until(lambda: (got := channel.basic_get(queue, auto_ack=True))[0] and got)
+
+
+@pytest.mark.parametrize("end", ["stop", "kill"])
+def test_definitions_and_confirmed_messages_outlive_the_process_and_acknowledged_ones_do_not(amqp, channel, end):
+    channel.exchange_declare("orders", "topic", durable=True)
+    for queue in ["a.b", "a_b", "no topic/has this name é"]:
+        channel.queue_bind(declare(channel, queue, max_priority=3), "orders", "#")
+    channel.queue_bind(channel.queue_declare("own", exclusive=True).method.queue, "orders", "#")
+    channel.confirm_delivery()
+    for body, priority in [("done", 3), ("low", 0), ("held", 2), ("high", 1)]:
+        channel.basic_publish("orders", "new", body, pika.BasicProperties(priority=priority))
+    other = channel.connection.channel()
+    other.basic_ack(other.basic_get("a.b")[0].delivery_tag)
+    other.close()
+    assert channel.basic_get("a.b")[2] == b"held"
+    getattr(amqp, end)()
+
+    channel = start_again(amqp)
+    method, _, body = taken(channel, "a.b")
+    assert (body, method.redelivered, method.exchange, method.routing_key) == (b"held", True, "orders", "new")
+    channel.queue_declare("own", exclusive=True)
+    channel.basic_publish("orders", "later", "last")
+    assert drain(channel, "a.b") == ["high", "low", "last"] and drain(channel, "own") == []
+    assert count(channel, "a_b") == count(channel, "no topic/has this name é") == 5
+
+
+def test_messages_expire_into_dead_letters_after_a_start_though_no_client_comes(amqp, channel):
+    declare(channel, "dead")
+    channel.confirm_delivery()
+    publish(channel, declare(channel, "wait", dead_letter_exchange="", dead_letter_routing_key="dead"), "late", expiration="1500")
+    amqp.kill()
+    amqp.start()
+    until(lambda: martlet(amqp, "consume", "queue.dead", "--offset", "start", "-e", check=False).stdout.startswith("late\n"))
+
+
+def test_clients_of_kafka_read_write_and_work_on_the_same_queue(amqp, channel):
+    channel.confirm_delivery()
+    publish(channel, declare(channel, "jobs"), "first", "second")
+    assert martlet(amqp, "consume", "queue.jobs", "--offset", "start", "-e", "-f", "%k %s\\n").stdout == "jobs first\njobs second\n"
+    assert channel.basic_get("jobs")[2] == b"first" and counts(amqp)[:2] == (1, 1)
+    worker = share_consumer(amqp.address, "queue.jobs", "queue.jobs")
+    assert take(worker, 1) == ["second"]
+    worker.close()
+    kcat(amqp, "queue.jobs", "expired\n", "-H", "martlet-ttl=0")
+    kcat(amqp, "queue.jobs", "committed\n", "-z", "gzip", "-H", "from=kafka", "-X", "transactional.id=t")
+    method, properties, body = taken(channel, "jobs")
+    assert (body, method.exchange, method.routing_key) == (b"committed", "", "jobs")
+    assert (properties.headers, properties.delivery_mode) == ({"from": "kafka"}, 2)
+
+    martlet(amqp, "queue", "create", "made")
+    martlet(amqp, "queue", "publish", "made", input="line\n")
+    assert channel.queue_declare("made", durable=True).method.message_count == 1
+    got = consume(channel, "made", auto_ack=True)
+    assert pump(channel.connection, lambda: got)[0][1] == "line"
+    martlet(amqp, "queue", "delete", "made", "-y")
+    pump(channel.connection, lambda: not channel.consumer_tags)
+    martlet(amqp, "topic", "create", "queue.plain")
+    with pytest.raises(ChannelClosedByBroker, match="needs the topic queue.plain, which is something else"):
+        declare(channel, "plain")
+
+
+def test_done_messages_leave_the_log(amqp, channel):
+    publish(channel, declare(channel, "jobs"), *"abc")
+    martlet(amqp, "topic", "set", "queue.jobs", "martlet.queue.keep.ms=0")
+    assert channel.basic_get("jobs", auto_ack=True)[2] == b"a"
+    until(lambda: martlet(amqp, "consume", "queue.jobs", "--offset", "start", "-e").stdout == "b\nc\n")
+
+
+def test_a_stream_is_read_from_anywhere_and_keeps_all(channel):
+    channel.queue_declare("s", durable=True, arguments={"x-queue-type": "stream"})
+    channel.confirm_delivery()
+    for number in range(5):
+        publish(channel, "s", str(number), headers={"x-stream-filter-value": "odd" if number % 2 else "even"})
+    channel.basic_qos(prefetch_count=10)
+    wanted = [({"x-stream-offset": "first"}, "012345"), ({"x-stream-offset": 3}, "345"), ({"x-stream-offset": "last"}, "45"),
+              ({}, "5"), ({"x-stream-offset": "1h", "x-stream-filter": "odd"}, "135")]
+    got = [consume(channel, "s", arguments=arguments) for arguments, _ in wanted]
+    publish(channel, "s", "5", headers={"x-stream-filter-value": "odd"})
+    pump(channel.connection, lambda: all(each and each[-1][1] == "5" for each in got))
+    assert ["".join(body for _, body in each) for each in got] == [bodies for _, bodies in wanted]
+
+
+def test_an_exchange_by_hash_keeps_keys_together_and_follows_the_weights(channel):
+    channel.exchange_declare("x", "x-consistent-hash")
+
+    def places():
+        for key in range(600):
+            channel.basic_publish("x", str(key), str(key))
+        return {key: queue for queue in "abc" for key in drain(channel, declare(channel, queue, temporary=True))}
+    for queue, weight in ["a1", "b3"]:
+        channel.queue_bind(declare(channel, queue, temporary=True), "x", weight)
+    before = places()
+    assert len(before) == 600 and 110 < collections.Counter(before.values())["a"] < 190
+    channel.queue_bind("c", "x", "1")
+    assert {queue for key, queue in places().items() if before[key] != queue} == {"c"}
+    with pytest.raises(ChannelClosedByBroker, match="must be an integer"):
+        channel.queue_bind("a", "x", "many")
+
+
+def test_a_channel_that_holds_a_message_too_long_is_closed(make_amqp):
+    connection = connect(make_amqp("martlet.amqp.consumer.timeout.ms=200"))
+    channel = connection.channel()
+    publish(channel, declare(channel, "q"), "job")
+    assert channel.basic_get("q")[2] == b"job"
+    with pytest.raises(ChannelClosedByBroker, match="delivery acknowledgement on channel 1 timed out"):
+        until(lambda: channel.basic_qos())
+    assert taken(connection.channel(), "q")[0].redelivered
+
+
+def test_users_have_their_rights_in_their_virtual_hosts(amqp, channel):
+    password = martlet(amqp, "user", "create", "alice").stdout.strip()
+
+    def alice(host="shop", secret=password):
+        return connect(amqp, credentials=pika.PlainCredentials("alice", secret), virtual_host=host)
+    assert "martlet amqp vhost add" in martlet(amqp, "amqp", "rights", "set", "-p", "shop", "alice", "", "", "", check=False).stderr
+    martlet(amqp, "amqp", "vhost", "add", "shop")
+    assert "no regular expression" in martlet(amqp, "amqp", "rights", "set", "alice", "(", "", "", check=False).stderr
+    martlet(amqp, "amqp", "rights", "set", "-p", "shop", "alice", "^(?!secret)", "amq.default", "^mine")
+    with pytest.raises(ProbableAuthenticationError):
+        alice(secret="wrong")
+    with pytest.raises(AMQPConnectionError, match="access to vhost '/' refused for user 'alice'"):
+        alice("/")
+    connection = alice()
+    own = connection.channel()
+    declare(channel, "mine")
+    publish(own, declare(own, "mine"), "hers", user_id="alice")
+    assert count(own, "mine") == 1 and count(channel, "mine") == 0
+    for act, text in [(lambda c: declare(c, "secret"), "configure access to queue 'secret' in vhost 'shop'"),
+                      (lambda c: c.basic_get(declare(c, "other")), "read access to queue 'other'"),
+                      (lambda c: c.basic_publish("amq.topic", "", "") or c.basic_qos(), "write access to exchange 'amq.topic'")]:
+        with pytest.raises(ChannelClosedByBroker, match=text):
+            act(connection.channel())
+    assert "^(?!secret)" in martlet(amqp, "amqp", "rights", "list").stdout
+    martlet(amqp, "amqp", "vhost", "delete", "shop", "-y")
+    with pytest.raises(ConnectionClosedByBroker, match="CONNECTION_FORCED"):
+        pump(connection, lambda: False)
+    assert [queue["topic"] for queue in json.loads(martlet(amqp, "queue", "list", "-o", "json").stdout)] == ["queue.mine"]
+
+
+def test_a_policy_holds_for_queues_that_are_there_and_is_exported_with_them(amqp, channel):
+    channel.exchange_declare("dead", "fanout", durable=True)
+    channel.queue_bind(declare(channel, "letters"), "dead", "k", {"n": 1.5})
+    channel.queue_bind(declare(channel, temporary=True), "dead")
+    publish(channel, declare(channel, "jobs", max_length=3), *"abc")
+    assert "no 'max-lenght' in policies" in martlet(amqp, "amqp", "policy", "set", "p", "", '{"max-lenght": 1}', check=False).stderr
+    martlet(amqp, "amqp", "policy", "set", "high", "^jo", '{"max-length": 1, "dead-letter-exchange": "dead"}', "--priority", "2")
+    martlet(amqp, "amqp", "policy", "set", "low", "bs$", '{"max-length": 0}')
+    until(lambda: count(channel, "letters") == 2)
+    assert drain(channel, "letters") == ["a", "b"] and count(channel, "jobs") == 1
+    saved = json.loads(martlet(amqp, "amqp", "export").stdout)
+    assert {name: len(found) for name, found in saved.items()} == {
+        "vhosts": 1, "permissions": 0, "policies": 2, "exchanges": 1, "queues": 2, "bindings": 1}
+    assert saved["queues"][0] == {
+        "name": "jobs", "vhost": "/", "durable": False, "auto_delete": False, "arguments": {"x-max-length": 3}}
+    assert saved["bindings"][0]["destination"] == "letters" and saved["policies"][0]["definition"]["max-length"] == 1
+    martlet(amqp, "amqp", "policy", "delete", "high")
+    until(lambda: count(channel, "jobs") == 0)
+
+
+def test_a_certificate_logs_in_by_tls(make_broker, certificates):
+    port = free_port()
+    broker = make_broker(f"martlet.amqp.listeners=AMQPS://localhost:{port}", f"ssl.keystore.location={certificates}/broker.pem",
+                         f"ssl.truststore.location={certificates}/ca.pem", "listener.name.amqps.ssl.client.auth=requested")
+    subject = ["openssl", "x509", "-in", f"{certificates}/client.crt", "-noout", "-subject", "-nameopt", "RFC2253"]
+    martlet(broker, "amqp", "rights", "set", subprocess.check_output(subject, text=True).strip().split("=", 1)[1], "^q$", "", "")
+    context = ssl.create_default_context(cafile=f"{certificates}/ca.pem")
+    context.verify_flags = ssl.VERIFY_DEFAULT
+
+    def secure(**parameters):
+        options = pika.SSLOptions(context, "localhost")
+        return pika.BlockingConnection(pika.ConnectionParameters("localhost", port, ssl_options=options, **parameters)).channel()
+    assert count(guest := secure(), declare(guest, "r")) == 0
+    context.load_cert_chain(f"{certificates}/client.crt", f"{certificates}/client.key")
+    channel = secure(credentials=pika.credentials.ExternalCredentials())
+    declare(channel, "q")
+    with pytest.raises(ChannelClosedByBroker, match="configure access to queue 'r'"):
+        declare(channel, "r")

@@ -1,0 +1,163 @@
+"""Persistent messages of 1 KB through quorum queues by AMQP, with confirms and acknowledgements: one node of Martlet, and in turns one of
+RabbitMQ if RABBITMQ names its `rabbitmq-server`. Both sync a message before they confirm it.
+
+One connection publishes RATE messages a second, to the queues in turn, and another one consumes them. With at most WINDOW of them
+unconfirmed, a broker that is too slow for the rate gets fewer.
+"""
+import os
+import pathlib
+import select
+import signal
+import socket
+import statistics
+import struct
+import subprocess
+import tempfile
+import time
+
+from measuring import BINARY, ROUNDS, free_port, resident, used
+
+RABBITMQ = os.environ.get("RABBITMQ")
+RATE, WINDOW, SECONDS = int(os.environ.get("RATE", "5000")), 1000, 5
+
+
+def frame(kind, payload, channel=1):
+    return struct.pack(">BHI", kind, channel, len(payload)) + payload + b"\xce"
+
+
+def method(class_id, method_id, fields=b"", channel=1):
+    return frame(1, struct.pack(">HH", class_id, method_id) + fields, channel)
+
+
+def short(text):
+    return bytes([len(text)]) + text.encode()
+
+
+class Link:
+    """A connection with channel 1."""
+
+    def __init__(self, port):
+        self.socket, self.rest = socket.create_connection(("127.0.0.1", port)), b""
+        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self.call(b"AMQP\0\0\x09\x01")
+        self.call(method(10, 11, b"\0\0\0\0\x05PLAIN\0\0\0\x0c\0guest\0guest\x05en_US", 0))
+        self.call(method(10, 31, struct.pack(">HIH", 10, 131072, 0), 0) + method(10, 40, b"\x01/\0\0", 0))
+        self.call(method(20, 10, b"\0"))
+
+    def methods(self):
+        """The payloads of the method frames that one read completes."""
+        if not (received := self.socket.recv(1 << 20)):
+            raise ConnectionError
+        data, position, found = self.rest + received, 0, []
+        while position + 7 <= len(data) and (end := position + 8 + int.from_bytes(data[position + 3:position + 7])) <= len(data):
+            if data[position] == 1:
+                found.append(data[position + 7:end - 1])
+            position = end
+        self.rest = data[position:]
+        return found
+
+    def call(self, frames):
+        self.socket.sendall(frames)
+        while not (found := self.methods()):
+            pass
+        assert found[0][:4] not in (b"\0\x14\0\x28", b"\0\x0a\0\x32"), found[0]
+
+
+def load(port, names, seconds):
+    """Returns the number of messages, and the milliseconds that each has waited for its confirm."""
+    sender, taker = Link(port), Link(port)
+    sender.call(method(85, 10, b"\0"))
+    taker.call(method(60, 10, struct.pack(">IHB", 0, 300, 0)))
+    for name in names:
+        taker.call(method(50, 10, b"\0\0" + short(name) + b"\x02\0\0\0\x18\x0cx-queue-typeS\0\0\0\x06quorum"))
+        taker.call(method(60, 20, b"\0\0" + short(name) + b"\0\0\0\0\0\0"))
+    content = frame(2, struct.pack(">HHQHB", 60, 0, 1000, 0x1000, 2)) + frame(3, os.urandom(1000))
+    publishes = [method(60, 40, b"\0\0\0" + short(name) + b"\0") + content for name in names]
+    began, sent, taken, unconfirmed, waits = time.monotonic(), 0, 0, {}, []
+    while (now := time.monotonic()) < began + seconds or unconfirmed or taken < sent:
+        due = min(int((now - began) * RATE) - sent, WINDOW - len(unconfirmed)) if now < began + seconds else 0
+        if due > 0:
+            sender.socket.sendall(b"".join(publishes[number % len(names)] for number in range(sent, sent + due)))
+            unconfirmed |= dict.fromkeys(range(sent + 1, sent + due + 1), now)
+            sent += due
+        readable = select.select([sender.socket, taker.socket], [], [], 0.001)[0]
+        for payload in sender.methods() if sender.socket in readable else []:
+            kind, tag, is_multiple = struct.unpack(">IQB", payload)
+            assert kind == 60 << 16 | 80, payload
+            for each in [each for each in unconfirmed if each <= tag] if is_multiple else [tag]:
+                waits.append((time.monotonic() - unconfirmed.pop(each)) * 1000)
+        if taker.socket in readable and (count := len(taker.methods())):
+            taken += count
+            taker.socket.sendall(method(60, 80, struct.pack(">QB", taken, 1)))
+    for link in sender, taker:
+        link.call(method(10, 50, b"\0\xc8\0\0\0\0\0", 0))
+    return sent, waits
+
+
+def start(side, folder, port):
+    """Starts a broker whose environment names the folder."""
+    if side == "Martlet":
+        words, settings = [BINARY, "broker"], {
+            "KAFKA_LISTENERS": f"PLAINTEXT://127.0.0.1:{free_port()}", "KAFKA_LOG_DIRS": f"{folder}/data",
+            "MARTLET_AMQP_LISTENERS": f"AMQP://127.0.0.1:{port}"}
+    else:
+        words, settings = [RABBITMQ], {
+            "HOME": folder, "PATH": f"{os.path.dirname(RABBITMQ)}:{os.environ['PATH']}", "ERL_EPMD_ADDRESS": "127.0.0.1",
+            "ERL_EPMD_PORT": str(free_port()), "RABBITMQ_NODENAME": "bench@localhost", "RABBITMQ_NODE_IP_ADDRESS": "127.0.0.1",
+            "RABBITMQ_NODE_PORT": str(port), "RABBITMQ_DIST_PORT": str(free_port()), "RABBITMQ_MNESIA_BASE": folder,
+            "RABBITMQ_LOG_BASE": folder, "RABBITMQ_ENABLED_PLUGINS_FILE": f"{folder}/plugins",
+            "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": "-kernel inet_dist_use_interface {127,0,0,1}"}
+    return subprocess.Popen(words, env=os.environ | settings, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+
+
+def processes(folder):
+    """Those that `start` has made for this folder; Erlang leaves a daemon behind."""
+    found = []
+    for path in pathlib.Path("/proc").glob("[0-9]*/environ"):
+        try:
+            if folder.encode() in path.read_bytes():
+                found.append(int(path.parent.name))
+        except OSError:
+            continue
+    return found
+
+
+def turn(side):
+    """For one queue and for fifty: messages a second, CPU microseconds for each, MiB, and p99 of confirms."""
+    port, results = free_port(), {}
+    with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as folder:
+        process = start(side, folder, port)
+        try:
+            while True:
+                try:
+                    Link(port).socket.close()
+                    break
+                except ConnectionError:
+                    assert process.poll() is None, f"{side} has ended"
+                    time.sleep(0.1)
+            broker = max(processes(folder), key=resident)
+            for count in 1, 50:
+                names = [f"q{count}.{number}" for number in range(count)]
+                load(port, names, 1)
+                before = used(broker)
+                sent, waits = load(port, names, SECONDS)
+                results[count] = [sent / SECONDS, (used(broker) - before) * 1e6 / sent, resident(broker)[0],
+                                  statistics.quantiles(waits, n=100)[98]]
+        finally:
+            for each in processes(folder):
+                os.kill(each, signal.SIGKILL)
+            process.wait()
+    return results
+
+
+def measure():
+    sides = ["RabbitMQ", "Martlet"] if RABBITMQ else ["Martlet"]
+    turns = [{side: turn(side) for side in sides} for _ in range(ROUNDS)]
+    print("| | messages/s | CPU µs a message | MiB | p99 of confirms, ms |\n| --- | ---: | ---: | ---: | ---: |")
+    for count in 1, 50:
+        for side in sides:
+            cells = [f"{statistics.median(column):,.1f}" for column in zip(*(each[side][count] for each in turns), strict=True)]
+            print(f"| {side}, {count} queue{'s' * (count > 1)} | {' | '.join(cells)} |", flush=True)
+
+
+PARTS = {"amqp": measure}
