@@ -106,6 +106,7 @@ extension NodeConfiguration {
     /// Finds keys for listeners that the node does not have: their settings would have no effect.
     func misnamedListenerKeys(_ protocols: [String: String]) -> [ConfigurationProblem] {
         let known = Set(protocols.keys).union(controllerListenerNames).union(listeners.map(\.name))
+            .union(amqpListeners.map(\.name).filter { $0 == NodeConfiguration.secureAmqpName })
         return configured.keys.sorted().compactMap { name in
             guard let key = ListenerKey(name), !known.contains(key.listener) else { return nil }
             return ConfigurationProblem(

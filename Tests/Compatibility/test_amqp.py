@@ -321,13 +321,9 @@ def test_publishers_wait_while_the_queues_are_full_and_lose_nothing(make_amqp):
     sender.add_on_connection_blocked_callback(lambda *_: events.append("blocked"))
     sender.add_on_connection_unblocked_callback(lambda *_: events.append("unblocked"))
     bodies = [f"{number:1000}" for number in range(100)]
-    declare(channel, "q", temporary=True)
-    own = sender.channel()
-    for body in bodies[:70]:
-        publish(own, "q", body)
-        if count(own, "q") * 1500 > 100_000:
-            break
-    publish(own, "q", *bodies[bodies.index(body) + 1:])
+    publish(own := sender.channel(), declare(channel, "q", temporary=True), *bodies[:70])
+    until(lambda: count(channel, "q") >= 64)
+    publish(own, "q", *bodies[70:])
     pump(sender, lambda: events)
     assert events == ["blocked"] and 50 < count(channel, "q") < 100
     got = consume(channel, "q", auto_ack=True)

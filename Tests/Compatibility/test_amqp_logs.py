@@ -160,6 +160,7 @@ def test_users_have_their_rights_in_their_virtual_hosts(amqp, channel):
         with pytest.raises(ChannelClosedByBroker, match=text):
             act(connection.channel())
     assert "^(?!secret)" in martlet(amqp, "amqp", "rights", "list").stdout
+    connection = alice()
     martlet(amqp, "amqp", "vhost", "delete", "shop", "-y")
     with pytest.raises(ConnectionClosedByBroker, match="CONNECTION_FORCED"):
         pump(connection, lambda: False)

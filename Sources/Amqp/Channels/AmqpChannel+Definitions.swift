@@ -169,7 +169,8 @@ extension AmqpChannel {
             throw AmqpError(.preconditionFailed, "no durable queue can be declared until \(gap.end)")
         }
         guard host.groups.isServed else {
-            throw AmqpError(.preconditionFailed, "durable queues need share groups: raise the feature share.version of the cluster to 1")
+            throw AmqpError(
+                .preconditionFailed, "durable queues need share groups: raise the feature share.version of the cluster to 1")
         }
     }
 

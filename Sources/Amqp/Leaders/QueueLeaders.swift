@@ -153,7 +153,9 @@ final class QueueLeaders {
                 return leaders[queue.id]
             }
             let isAgain = served.updateValue(state.epoch, forKey: queue.id) == state.epoch
-            let (doubtEnd, isFirst) = (isAgain ? end : state.epochStart.rawValue, !isAgain && state.epoch.rawValue == 0 && state.epochStart == .zero)
+            let (doubtEnd, isFirst) = (
+                isAgain ? end : state.epochStart.rawValue, !isAgain && state.epoch.rawValue == 0 && state.epochStart == .zero
+            )
             leaders[queue.id] = WorkQueue(
                 queue, LogStore(queue, log, doubtEnd: doubtEnd, host), rollCall: isFirst ? nil : state.epoch, host)
         }
