@@ -1,8 +1,8 @@
 """Persistent messages of 1 KB through quorum queues by AMQP, with confirms and acknowledgements: one node of Martlet, and in turns one of
 RabbitMQ if RABBITMQ names its `rabbitmq-server`. Both sync a message before they confirm it.
 
-One connection publishes RATE messages a second, to the queues in turn, and another one consumes them. With at most WINDOW of them
-unconfirmed, a broker that is too slow for the rate gets fewer.
+One connection publishes to the queues in turn, and another one consumes: at a steady rate, and as fast as the broker confirms
+with at most WINDOW messages unconfirmed.
 """
 import os
 import pathlib
@@ -18,7 +18,9 @@ import time
 from measuring import BINARY, ROUNDS, free_port, resident, used
 
 RABBITMQ = os.environ.get("RABBITMQ")
-RATE, WINDOW, SECONDS = int(os.environ.get("RATE", "5000")), 1000, 5
+WINDOW, SECONDS = 1000, 4
+# Queues, and messages a second.
+CASES = [(count, rate) for rate in (5000, 10**9) for count in (1, 50)]
 
 
 def frame(kind, payload, channel=1):
@@ -63,7 +65,7 @@ class Link:
         assert found[0][:4] not in (b"\0\x14\0\x28", b"\0\x0a\0\x32"), found[0]
 
 
-def load(port, names, seconds):
+def load(port, names, rate, seconds):
     """Returns the number of messages, and the milliseconds that each has waited for its confirm."""
     sender, taker = Link(port), Link(port)
     sender.call(method(85, 10, b"\0"))
@@ -75,7 +77,7 @@ def load(port, names, seconds):
     publishes = [method(60, 40, b"\0\0\0" + short(name) + b"\0") + content for name in names]
     began, sent, taken, unconfirmed, waits = time.monotonic(), 0, 0, {}, []
     while (now := time.monotonic()) < began + seconds or unconfirmed or taken < sent:
-        due = min(int((now - began) * RATE) - sent, WINDOW - len(unconfirmed)) if now < began + seconds else 0
+        due = min(int((now - began) * rate) - sent, WINDOW - len(unconfirmed)) if now < began + seconds else 0
         if due > 0:
             sender.socket.sendall(b"".join(publishes[number % len(names)] for number in range(sent, sent + due)))
             unconfirmed |= dict.fromkeys(range(sent + 1, sent + due + 1), now)
@@ -123,7 +125,7 @@ def processes(folder):
 
 
 def turn(side):
-    """For one queue and for fifty: messages a second, CPU microseconds for each, MiB, and p99 of confirms."""
+    """For each case: messages a second, CPU microseconds for each, MiB, and p99 of confirms."""
     port, results = free_port(), {}
     with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as folder:
         process = start(side, folder, port)
@@ -136,13 +138,13 @@ def turn(side):
                     assert process.poll() is None, f"{side} has ended"
                     time.sleep(0.1)
             broker = max(processes(folder), key=resident)
-            for count in 1, 50:
+            for count, rate in CASES:
                 names = [f"q{count}.{number}" for number in range(count)]
-                load(port, names, 1)
+                load(port, names, rate, 1)
                 before = used(broker)
-                sent, waits = load(port, names, SECONDS)
-                results[count] = [sent / SECONDS, (used(broker) - before) * 1e6 / sent, resident(broker)[0],
-                                  statistics.quantiles(waits, n=100)[98]]
+                sent, waits = load(port, names, rate, SECONDS)
+                results[count, rate] = [sent / SECONDS, (used(broker) - before) * 1e6 / sent, *resident(broker),
+                                        statistics.quantiles(waits, n=100)[98]]
         finally:
             for each in processes(folder):
                 os.kill(each, signal.SIGKILL)
@@ -153,10 +155,12 @@ def turn(side):
 def measure():
     sides = ["RabbitMQ", "Martlet"] if RABBITMQ else ["Martlet"]
     turns = [{side: turn(side) for side in sides} for _ in range(ROUNDS)]
-    print("| | messages/s | CPU µs a message | MiB | p99 of confirms, ms |\n| --- | ---: | ---: | ---: | ---: |")
-    for count in 1, 50:
+    print("| | messages/s | CPU µs a message | MiB resident | MiB of these without files | p99 of confirms, ms |")
+    print("| --- |" + " ---: |" * 5)
+    for count, rate in CASES:
         for side in sides:
-            cells = [f"{statistics.median(column):,.1f}" for column in zip(*(each[side][count] for each in turns), strict=True)]
+            columns = zip(*(each[side][count, rate] for each in turns), strict=True)
+            cells = [f"{statistics.median(column):,.0f}" for column in columns]
             print(f"| {side}, {count} queue{'s' * (count > 1)} | {' | '.join(cells)} |", flush=True)
 
 

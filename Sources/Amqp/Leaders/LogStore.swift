@@ -83,7 +83,7 @@ final class LogStore: QueueStore {
     /// Returns whether the priorities are known from `first` on.
     private func readPriorities(from first: Int64) -> Bool {
         scan(&indexEnd, upTo: min(end, first + LogStore.lookahead)) { record in
-            let level = queue.settings.level(of: Message.of(record, in: queue.name).priority)
+            let level = queue.settings.level(of: Message.priority(of: record))
             if level > 0 { index.insert(record.offset.rawValue, level: level) }
         }
     }

@@ -26,10 +26,13 @@ final class Message: Sendable {
     let priority: Int?
     /// Milliseconds after its arrival in a queue at which it expires.
     let timeToLive: Int?
+    /// About what it takes in memory, and at least what it takes in a batch.
+    let weight: Int
 
     init(exchange: Name, keys: [Name], _ properties: Properties, body: ByteSlice, timeToLive: Int? = nil) {
         (self.exchange, self.keys, self.properties, self.body) = (exchange, keys, properties.encoded, body)
         priority = properties.priority
+        weight = keys.reduce(512 + self.properties.count + body.count) { $0 + 48 + 2 * $1.bytes.count }
         self.timeToLive = (timeToLive ?? properties[.expiration].flatMap { Int($0.description) }).map {
             min($0, Message.millisecondsMax)
         }
@@ -44,14 +47,37 @@ final class Message: Sendable {
         self.init(exchange: exchange, keys: keys, properties, body: body)
     }
 
+    private static func envelope(of record: Record) -> ByteSlice? {
+        var reader = ByteReader(record.headerBytes)
+        for _ in 0..<record.headerCount {
+            guard let name = try? reader.readSlice(Int(reader.readVarint("name")), "name"),
+                let count = try? reader.readVarint("value"),
+                let value = try? reader.readSlice(Int(max(0, count)), "value")
+            else { return nil }
+            if name.isText(headerName) { return value }
+        }
+        return nil
+    }
+
+    /// The priority of the message that a record is, without the rest of it.
+    static func priority(of record: Record) -> Int? {
+        var reader = FieldReader(envelope(of: record) ?? .empty)
+        do throws(AmqpError) {
+            guard !reader.isAtEnd else { return nil }
+            try reader.skipName()
+            for _ in 0..<(try reader.integer(UInt8.self)) { try reader.skipName() }
+            return try Properties.priority(&reader)
+        } catch {
+            return nil
+        }
+    }
+
     /// The message that a record of the queue `name` is.
     static func of(_ record: Record, in name: Name) -> Message {
-        let (headers, body) = (record.headers, record.value ?? .empty)
-        if let own = headers.last(where: { $0.key == headerName })?.value, let message = Message(envelope: own, body: body) {
-            return message
-        }
+        let body = record.value ?? .empty
+        if let own = envelope(of: record), let message = Message(envelope: own, body: body) { return message }
         var (fields, weight) = ([FieldTable.Field](), 0)
-        for header in headers {
+        for header in record.headers {
             let added = 6 + header.key.utf8.count + (header.value?.count ?? 0)
             guard weight + added <= foreignHeadersMax else { continue }
             weight += added
@@ -73,12 +99,10 @@ final class Message: Sendable {
         return writer.finishSlice()
     }
 
-    /// About what it takes in memory, and at least what it takes in a batch.
-    var weight: Int { 512 + properties.count + body.count + keys.reduce(0) { $0 + 48 + 2 * $1.bytes.count } }
-
     func append(to builder: inout RecordBatchBuilder, at time: Timestamp) {
+        let envelope = envelope
         builder.append(
-            timestamp: time, key: ByteSlice(keys[0].bytes), value: body,
+            timestamp: time, key: envelope.dropFirst(exchange.bytes.count + 3).prefix(keys[0].bytes.count), value: body,
             headers: [RecordHeader(key: Message.headerName, value: envelope)])
     }
 }

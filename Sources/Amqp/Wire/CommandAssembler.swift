@@ -87,7 +87,9 @@ package struct CommandAssembler {
             defer { channels[command.channel] = .dropped(remaining: size) }
             return finish(command, .tooLarge(size))
         }
-        let properties = try Properties(header.dropFirst(12))
+        var copy = ByteWriter(capacity: header.count)
+        copy.write(header.dropFirst(12))
+        let properties = try Properties(copy.finishSlice())
         let added = header.count + (properties.headers?.weight ?? 0) + Int(size)
         try reserve(added)
         command.byteCount += added

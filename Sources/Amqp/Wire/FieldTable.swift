@@ -135,6 +135,8 @@ package struct FieldReader {
 
     mutating func name() throws(AmqpError) -> Name { Name(try slice(Int(try integer(UInt8.self)))) }
 
+    mutating func skipName() throws(AmqpError) { _ = try slice(Int(try integer(UInt8.self))) }
+
     mutating func longText() throws(AmqpError) -> ByteSlice { try slice(Int(try integer(UInt32.self))) }
 
     /// Up to eight bits that follow each other, the first one lowest.

@@ -32,7 +32,7 @@ package struct Properties: Equatable, Sendable {
 
     init() {}
 
-    /// Reads the flags and what follows them in a content header.
+    /// Reads the flags and what follows them in a content header. It keeps `bytes`.
     package init(_ bytes: ByteSlice) throws(AmqpError) {
         var reader = FieldReader(bytes)
         let flags: UInt16 = try reader.integer()
@@ -45,7 +45,17 @@ package struct Properties: Equatable, Sendable {
             }
         }
         guard reader.isAtEnd else { throw AmqpError(.frameError, "a content header has bytes behind its properties") }
-        unchanged = ByteSlice(bytes.array)
+        unchanged = bytes
+    }
+
+    /// Reads the priority alone.
+    static func priority(_ reader: inout FieldReader) throws(AmqpError) -> Int? {
+        let flags: UInt16 = try reader.integer()
+        guard flags & Key.priority.flag != 0 else { return nil }
+        for key in [Key.contentType, .contentEncoding] where flags & key.flag != 0 { try reader.skipName() }
+        if flags & Key.headers.flag != 0 { _ = try reader.longText() }
+        if flags & Key.deliveryMode.flag != 0 { _ = try reader.slice(1) }
+        return Int(try reader.integer(UInt8.self))
     }
 
     package static func == (left: Properties, right: Properties) -> Bool {

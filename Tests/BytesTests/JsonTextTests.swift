@@ -1,6 +1,6 @@
 // Texts of clients stay texts in JSON.
 
-import Client
+import Bytes
 import Foundation
 import Testing
 

@@ -1,1 +1,0 @@
-../../../../Sources/Commands/CommandLine/Json.swift
