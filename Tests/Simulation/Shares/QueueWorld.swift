@@ -16,44 +16,34 @@ package final class QueueWorld {
     static let lockTime: Int64 = 5_000_000_000
     private static let limit = 12
 
-    let world: World
+    private let cluster: QueueCluster
     let oracle = QueueOracle()
-    private let internet: VirtualInternet
-    private let machines: [Machine]
     private(set) var topicId = Uuid.zero
     private let groups: [String]
     private let rejects: Bool
     /// Of the topic, in milliseconds.
     private let ttl: Int64?
-    private var brokers: [Machine] { Array(machines.dropFirst()) }
+    var world: World { cluster.world }
+    private var brokers: [Machine] { cluster.brokers }
 
     private init(seed: UInt64) {
-        let world = World(seed: seed)
-        let internet = VirtualInternet(world)
-        (self.world, self.internet) = (world, internet)
-        machines = (1...4).map { Machine(world, internet, QueueWorld.settings($0), name: "n\($0)") }
+        cluster = QueueCluster(seed: seed) { _ in
+            [
+                ("share.coordinator.state.topic.num.partitions", "2"), ("group.share.min.record.lock.duration.ms", "1000"),
+                ("group.share.record.lock.duration.ms", "\(QueueWorld.lockTime / 1_000_000)"),
+                ("group.share.delivery.count.limit", "3"),
+            ]
+        }
+        let world = cluster.world
         (groups, rejects, ttl) = (world.chance(50) ? ["q"] : ["q", "audit"], world.chance(50), world.chance(40) ? 4000 : nil)
         oracle.hasSingleActive = world.chance(40)
-    }
-
-    private static func settings(_ id: Int) -> [(key: String, value: String)] {
-        [
-            ("node.id", "\(id)"), ("cluster.id", "5L6g3nShT-eMCtK--X86sw"), ("process.roles", id == 1 ? "controller" : "broker"),
-            ("listeners", id == 1 ? "CONTROLLER://n1:9093" : "PLAINTEXT://n\(id):9092"),
-            ("controller.listener.names", "CONTROLLER"), ("controller.quorum.voters", "1@n1:9093"),
-            ("share.coordinator.state.topic.num.partitions", "2"), ("share.coordinator.state.topic.min.isr", "2"),
-            ("share.coordinator.state.topic.replication.factor", "3"), ("group.share.min.record.lock.duration.ms", "1000"),
-            ("group.share.record.lock.duration.ms", "\(lockTime / 1_000_000)"), ("group.share.delivery.count.limit", "3"),
-        ]
     }
 
     /// Runs one world of this kind.
     package static func run(seed: UInt64) -> ProduceAndFetch.SimulationOutcome {
         let one = QueueWorld(seed: seed)
         if one.begin() { one.run() } else { one.oracle.violate("the cluster has no queue") }
-        return ProduceAndFetch.SimulationOutcome(
-            violations: one.oracle.violations, trace: one.world.trace, traceHash: one.world.traceHash, events: one.world.eventCount,
-            simulatedSeconds: Double(one.world.now) / 1e9)
+        return one.cluster.outcome(one.oracle.violations)
     }
 
     // MARK: The course of a world
@@ -67,9 +57,9 @@ package final class QueueWorld {
             for _ in 0..<world.number(in: 3...10) { _ = publish(ttl: world.chance(50) ? Int64(world.number(in: 1...1500)) : nil) }
             breakSomething()
         }
-        internet.openWays()
+        cluster.internet.openWays()
         let isDone = { (start: Offset) in start.rawValue > self.oracle.stored.keys.max() ?? 0 }
-        if !repeated({ self.brokers.allSatisfy { self.start(at: $0).map(isDone) ?? false } }) {
+        if !world.repeated({ self.brokers.allSatisfy { self.start(at: $0).map(isDone) ?? false } }) {
             oracle.violate("done messages stay: the logs begin at \(brokers.map { start(at: $0)?.rawValue ?? -1 })")
         }
         for group in groups {
@@ -88,7 +78,9 @@ package final class QueueWorld {
             oracle.violate("a queue with a limit of \(QueueWorld.limit) has taken \(count) messages")
         }
         let expected = ttl != nil ? count : rejects ? 0 : count - QueueWorld.limit
-        if !repeated({ self.letters(of: "q").count >= expected }) { oracle.violate("without workers \(expected) are not given up") }
+        if !world.repeated({ self.letters(of: "q").count >= expected }) {
+            oracle.violate("without workers \(expected) are not given up")
+        }
     }
 
     private func hire(_ group: String) -> [QueueWorker] {
@@ -96,31 +88,24 @@ package final class QueueWorld {
     }
 
     private func breakSomething() {
-        let victim = world.chance(60) ? leader(of: "q") ?? brokers[0] : brokers[world.number(in: 0...2)]
+        let victim = world.chance(60) ? cluster.leader(of: "q") ?? brokers[0] : brokers[world.number(in: 0...2)]
         switch world.number(in: 0...3) {
-        case 0: pass(seconds: 3)
+        case 0: world.pass(seconds: 3)
         case 1:
-            for other in machines where other !== victim {
-                internet.close(from: victim.name, to: other.name, for: 12_000_000_000)
-                internet.close(from: other.name, to: victim.name, for: 12_000_000_000)
-            }
-            pass(seconds: 15)
+            cluster.separate(victim, from: cluster.machines, for: 12_000_000_000)
+            world.pass(seconds: 15)
         default:
             victim.kill(power: false)
-            pass(seconds: 3)
+            world.pass(seconds: 3)
             victim.start()
-            _ = repeated {
-                victim.hasStarted
-                    && self.image?.topics.values.allSatisfy { $0.partitions.values.allSatisfy { $0.inSync.count == 3 } } ?? false
-            }
+            _ = world.repeated { victim.hasStarted && cluster.isInSync }
         }
     }
 
     // MARK: Requests
 
     private func begin() -> Bool {
-        for machine in machines { machine.start() }
-        guard world.run(seconds: 60, until: { self.machines.allSatisfy(\.hasStarted) }) else { return false }
+        guard cluster.start() else { return false }
         let settings = [
             "martlet.queue": "true", "martlet.queue.groups": groups.joined(separator: ","), "martlet.queue.keep.ms": "500",
             "martlet.queue.max.records": "\(QueueWorld.limit)", "martlet.queue.overflow": rejects ? "reject" : "drop-oldest",
@@ -129,8 +114,8 @@ package final class QueueWorld {
         guard create("q", settings),
             groups.allSatisfy({ create("dlq.\($0)", ["errors.deadletterqueue.group.enable": "true"]) && configure($0) })
         else { return false }
-        topicId = image?.topicIds["q"] ?? .zero
-        pass(seconds: 1)
+        topicId = cluster.image?.topicIds["q"] ?? .zero
+        world.pass(seconds: 1)
         return true
     }
 
@@ -140,7 +125,7 @@ package final class QueueWorld {
             topic.configs.append(CreateTopicsRequest.CreatableTopicConfig { ($0.name, $0.value) = (key, value) })
         }
         let request = CreateTopicsRequest { ($0.timeoutMs, $0.topics) = (10_000, [topic]) }
-        return repeated { self.ask(request, version: 5, at: self.brokers[0])?.topics.first?.errorCode == ErrorCode.none }
+        return world.repeated { self.ask(request, version: 5, at: self.brokers[0])?.topics.first?.errorCode == ErrorCode.none }
     }
 
     private func configure(_ group: String) -> Bool {
@@ -160,7 +145,7 @@ package final class QueueWorld {
         var builder = RecordBatchBuilder()
         let headers = own.map { [RecordHeader(key: "martlet-ttl", value: ByteSlice(Array("\($0)".utf8)))] } ?? []
         builder.append(timestamp: VirtualClock(world: world).wallClock, key: nil, value: ByteSlice([1]), headers: headers)
-        guard let leader = leader(of: "q"), let bytes = try? builder.finish() else { return false }
+        guard let leader = cluster.leader(of: "q"), let bytes = try? builder.finish() else { return false }
         let request = ProduceRequest {
             ($0.acks, $0.timeoutMs) = (-1, 2000)
             $0.topicData = [
@@ -178,7 +163,9 @@ package final class QueueWorld {
 
     /// The offsets of the messages whose dead letters have their content.
     private func letters(of group: String) -> Set<Int64> {
-        guard let log = leader(of: "dlq.\(group)")?.broker?.replicas.view.topic("dlq.\(group)")?.replicas[0]?.log else { return [] }
+        guard let log = cluster.leader(of: "dlq.\(group)")?.broker?.replicas.view.topic("dlq.\(group)")?.replicas[0]?.log else {
+            return []
+        }
         var offsets: Set<Int64> = []
         for batch in (try? log.batches(from: .zero, countMax: 1 << 20)) ?? [] {
             guard var reader = try? RecordReader(batch, expansionLimit: .max) else { continue }
@@ -192,29 +179,13 @@ package final class QueueWorld {
 
     private func start(at machine: Machine) -> Offset? { machine.broker?.replicas.view.topic("q")?.replicas[0]?.log.startOffset }
 
-    private var image: ClusterImage? { machines[0].broker?.image }
-
-    private func leader(of topic: String) -> Machine? {
-        machines.first { "n\(image?.topic(named: topic)?.partitions[0]?.leader.rawValue ?? -1)" == $0.name }
-    }
-
     func peer(_ name: String, to machine: Machine) -> Peer {
-        Peer(name, world, internet, to: SocketAddress(host: machine.name, port: 9092))
+        Peer(name, world, cluster.internet, to: SocketAddress(host: machine.name, port: 9092))
     }
 
     private func ask<Request: RequestMessage>(_ request: Request, version: Int16, at machine: Machine) -> Request.Response? {
         peer("operator", to: machine).ask(request, version: version, in: world)
     }
-
-    private func repeated(_ action: () -> Bool) -> Bool {
-        for _ in 0..<120 {
-            if action() { return true }
-            pass(seconds: 1)
-        }
-        return false
-    }
-
-    private func pass(seconds: Int64) { _ = world.run(seconds: seconds) { false } }
 }
 
 extension Peer {

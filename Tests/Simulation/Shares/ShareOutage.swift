@@ -14,30 +14,20 @@ import WireProtocol
 
 package final class ShareOutage {
     static let jobs = 6
-    private let world: World
-    private let internet: VirtualInternet
-    private let machines: [Machine]
+    private let cluster: QueueCluster
     private var topicId = Uuid.zero
     private var violations: [String] = []
 
-    private init(seed: UInt64) {
-        let world = World(seed: seed)
-        let internet = VirtualInternet(world)
-        (self.world, self.internet) = (world, internet)
-        machines = (1...4).map { Machine(world, internet, ShareOutage.settings($0), name: "n\($0)") }
-    }
+    private var world: World { cluster.world }
+    private var internet: VirtualInternet { cluster.internet }
 
-    private static func settings(_ id: Int) -> [(key: String, value: String)] {
-        [
-            ("node.id", "\(id)"), ("cluster.id", "5L6g3nShT-eMCtK--X86sw"), ("process.roles", id == 1 ? "controller" : "broker"),
-            ("listeners", id == 1 ? "CONTROLLER://n1:9093" : "PLAINTEXT://n\(id):9092"),
-            ("controller.listener.names", "CONTROLLER"), ("controller.quorum.voters", "1@n1:9093"),
-            ("share.coordinator.state.topic.num.partitions", "1"), ("share.coordinator.state.topic.min.isr", "2"),
-            // By default a topic that is made early has as many replicas as there are brokers by then.
-            ("share.coordinator.state.topic.replication.factor", "3"),
-            ("group.share.min.record.lock.duration.ms", "1000"), ("group.share.record.lock.duration.ms", "1000"),
-            ("group.share.delivery.count.limit", "2"),
-        ]
+    private init(seed: UInt64) {
+        cluster = QueueCluster(seed: seed) { _ in
+            [
+                ("share.coordinator.state.topic.num.partitions", "1"), ("group.share.min.record.lock.duration.ms", "1000"),
+                ("group.share.record.lock.duration.ms", "1000"), ("group.share.delivery.count.limit", "2"),
+            ]
+        }
     }
 
     /// Runs one world of this kind.
@@ -45,9 +35,7 @@ package final class ShareOutage {
         let one = ShareOutage(seed: seed)
         let courses = [one.loseStates, one.loseLeader, one.loseFollowers]
         if !one.begin() { one.violate("the cluster has no queue") } else { courses[Int(seed % 3)]() }
-        return ProduceAndFetch.SimulationOutcome(
-            violations: one.violations, trace: one.world.trace, traceHash: one.world.traceHash, events: one.world.eventCount,
-            simulatedSeconds: Double(one.world.now) / 1e9)
+        return one.cluster.outcome(one.violations)
     }
 
     private func violate(_ text: String) { violations.append(text) }
@@ -56,10 +44,10 @@ package final class ShareOutage {
 
     /// The leader of the partition cannot reach the states of the group for a minute.
     private func loseStates() {
-        guard repeated(produce) else { return violate("nobody takes jobs") }
-        separate(leader, from: [states])
+        guard world.repeated(produce) else { return violate("nobody takes jobs") }
+        cluster.separate(leader, from: [states])
         let worker = worker("w", at: leader)
-        pass(seconds: 60)
+        world.pass(seconds: 60)
         if !worker.errors.isEmpty { violate("a member was told \(worker.errors)") }
         internet.openWays()
         finish(worker)
@@ -68,32 +56,32 @@ package final class ShareOutage {
     /// The leader is cut off, with a worker that cannot say that its jobs are done. Another worker does them elsewhere.
     private func loseLeader() {
         let (former, far) = (leader, worker("far", at: leader))
-        pass(seconds: 10)
-        separate(former, from: [states])
-        guard repeated(produce), world.run(seconds: 30, until: { !far.deliveries.isEmpty }) else {
+        world.pass(seconds: 10)
+        cluster.separate(former, from: [states])
+        guard world.repeated(produce), world.run(seconds: 30, until: { !far.deliveries.isEmpty }) else {
             return violate("a worker gets no jobs from a leader with a session")
         }
-        separate(former, from: machines)
-        guard world.run(seconds: 60, until: { self.leader(of: "jobs").map { $0 !== former } ?? false }) else {
+        cluster.separate(former, from: cluster.machines)
+        guard world.run(seconds: 60, until: { self.cluster.leader(of: "jobs").map { $0 !== former } ?? false }) else {
             return violate("nobody else leads")
         }
         let near = worker("near", at: leader)
         finish(near)
-        pass(seconds: 30)
+        world.pass(seconds: 30)
         let again = far.deliveries.filter { near.confirmed[$0.offset] ?? .max < $0.time }
         if !again.isEmpty { violate("a broker that is cut off hands out \(again.count) jobs that were finished elsewhere") }
     }
 
     /// For a while the leader is alone, so that nothing can be stored.
     private func loseFollowers() {
-        guard repeated(produce) else { return violate("nobody takes jobs") }
+        guard world.repeated(produce) else { return violate("nobody takes jobs") }
         let worker = worker("w", at: leader)
         guard world.run(seconds: 30, until: { worker.confirmed.count == ShareOutage.jobs }) else {
             return violate("no job is done")
         }
-        for other in machines.dropFirst() where other !== leader { separate(other, from: machines) }
-        guard repeated(produce) else { return violate("a leader takes no jobs when it is alone") }
-        pass(seconds: 90)
+        for other in cluster.brokers where other !== leader { cluster.separate(other, from: cluster.machines) }
+        guard world.repeated(produce) else { return violate("a leader takes no jobs when it is alone") }
+        world.pass(seconds: 90)
         if worker.deliveries.count <= 3 * ShareOutage.jobs { violate("jobs that are not stored as done do not come again") }
         internet.openWays()
         finish(worker, count: 2 * ShareOutage.jobs)
@@ -109,13 +97,12 @@ package final class ShareOutage {
 
     /// Starts the nodes, and makes the queue with its jobs.
     private func begin() -> Bool {
-        for machine in machines { machine.start() }
-        guard world.run(seconds: 60, until: { self.machines.allSatisfy(\.hasStarted) }) else { return false }
+        guard cluster.start() else { return false }
         let key = FindCoordinatorRequest { ($0.keyType, $0.coordinatorKeys) = (2, ["workers:\(Uuid.zero):0"]) }
-        guard repeated({ self.ask(key, version: 4, at: "n2")?.coordinators.first?.errorCode == ErrorCode.none }),
-            let states = leader(of: "__share_group_state")
+        guard world.repeated({ self.ask(key, version: 4, at: "n2")?.coordinators.first?.errorCode == ErrorCode.none }),
+            let states = cluster.leader(of: "__share_group_state")
         else { return false }
-        let others = machines.dropFirst().filter { $0 !== states }.compactMap { Int32($0.name.dropFirst()) }
+        let others = cluster.brokers.filter { $0 !== states }.compactMap { Int32($0.name.dropFirst()) }
         let creation = CreateTopicsRequest {
             $0.timeoutMs = 10_000
             $0.topics = [
@@ -126,7 +113,7 @@ package final class ShareOutage {
             ]
         }
         guard ask(creation, version: 5, at: "n2")?.topics.first?.errorCode == ErrorCode.none else { return false }
-        topicId = machines[0].broker?.image.topicIds["jobs"] ?? .zero
+        topicId = cluster.image?.topicIds["jobs"] ?? .zero
         return beginStates(at: states.name)
     }
 
@@ -140,14 +127,14 @@ package final class ShareOutage {
                 }
             ]
         }
-        return repeated {
+        return world.repeated {
             self.ask(initialization, version: 0, at: coordinator)?.results.first?.partitions.first?.errorCode == ErrorCode.none
         }
     }
 
     /// Writes one batch for each job.
     private func produce() -> Bool {
-        guard let leader = leader(of: "jobs") else { return false }
+        guard let leader = cluster.leader(of: "jobs") else { return false }
         for number in 0..<ShareOutage.jobs {
             let batch = RecordBatch(
                 plain: [PlainRecord(key: nil, value: Array("\(number)".utf8))], at: .zero, epoch: .none,
@@ -167,32 +154,9 @@ package final class ShareOutage {
         return true
     }
 
-    private func repeated(_ action: () -> Bool) -> Bool {
-        for _ in 0..<50 {
-            if action() { return true }
-            pass(seconds: 1)
-        }
-        return false
-    }
-
-    private func pass(seconds: Int64) { _ = world.run(seconds: seconds) { false } }
-
     /// The brokers that lead the queue, and the states of its group.
-    private var leader: Machine { leader(of: "jobs") ?? machines[0] }
-    private var states: Machine { leader(of: "__share_group_state") ?? machines[0] }
-
-    /// The broker that leads the first partition, as the controller has it.
-    private func leader(of topic: String) -> Machine? {
-        let leader = machines[0].broker?.image.topic(named: topic)?.partitions[0]?.leader
-        return machines.first { "n\(leader?.rawValue ?? -1)" == $0.name }
-    }
-
-    private func separate(_ machine: Machine, from others: [Machine]) {
-        for other in others where other !== machine {
-            internet.close(from: machine.name, to: other.name, for: 600_000_000_000)
-            internet.close(from: other.name, to: machine.name, for: 600_000_000_000)
-        }
-    }
+    private var leader: Machine { cluster.leader(of: "jobs") ?? cluster.machines[0] }
+    private var states: Machine { cluster.leader(of: "__share_group_state") ?? cluster.machines[0] }
 
     private func ask<Request: RequestMessage>(_ request: Request, version: Int16, at node: String) -> Request.Response? {
         Peer("operator", world, internet, to: SocketAddress(host: node, port: 9092)).ask(request, version: version, in: world)
