@@ -1,4 +1,4 @@
-// Work queues whose brokers cannot reach each other, see `ShareOutage` and `QueueWorld`.
+// Work queues whose brokers cannot reach each other, see `ShareOutage`, `QueueWorld` and `AmqpWorld`.
 
 import Simulation
 import Testing
@@ -11,6 +11,11 @@ import Testing
 
     @Test(arguments: 1...12) func `a queue keeps its word while its brokers fail`(seed: UInt64) {
         let outcome = QueueWorld.run(seed: seed)
+        #expect(outcome.violations.isEmpty, "seed \(seed): \(outcome.violations.first ?? "")")
+    }
+
+    @Test(arguments: 1...24) func `queues of AMQP keep their word while their brokers fail`(seed: UInt64) {
+        let outcome = AmqpWorld.run(seed: seed)
         #expect(outcome.violations.isEmpty, "seed \(seed): \(outcome.violations.first ?? "")")
     }
 }

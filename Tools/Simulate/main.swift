@@ -12,7 +12,7 @@ let worldKinds: [(name: String, run: (UInt64) -> ProduceAndFetch.SimulationOutco
     ("outage", GroupOutage.run), ("raft", QuorumHistory.run), ("cluster", ClusterWorld.run),
     ("transactions", ClusterWorld.runWithTransactions), ("controller", ControllerWorld.run),
     ("shares", ShareWorld.run), ("share-states", ShareStates.run), ("share-groups", ShareGroupWorld.run),
-    ("share-outage", ShareOutage.run), ("deaths", DeathWorld.run), ("queues", QueueWorld.run),
+    ("share-outage", ShareOutage.run), ("deaths", DeathWorld.run), ("queues", QueueWorld.run), ("amqp", AmqpWorld.run),
 ]
 var seeds: UInt64 = 100
 var from: UInt64 = 1

@@ -1,0 +1,141 @@
+// A connection of AMQP 0-9-1 with one channel. It writes and reads its frames by itself, so that it shares no mistake with the broker.
+
+import Basics
+import Bytes
+import Environment
+
+/// The fields of a method.
+struct AmqpFields {
+    private(set) var bytes: [UInt8] = []
+
+    func number(_ value: Int, width: Int) -> AmqpFields {
+        AmqpFields(bytes: bytes + (0..<width).reversed().map { UInt8(truncatingIfNeeded: value >> (8 * $0)) })
+    }
+
+    func bits(_ value: Int) -> AmqpFields { number(value, width: 1) }
+    func names(_ texts: String...) -> AmqpFields {
+        texts.reduce(self) { AmqpFields(bytes: $0.bits($1.utf8.count).bytes + $1.utf8) }
+    }
+    /// A long string, or a table.
+    func long(_ content: [UInt8]) -> AmqpFields { AmqpFields(bytes: number(content.count, width: 4).bytes + content) }
+
+    /// Many methods begin with two bytes that mean nothing.
+    static let reserved = AmqpFields(bytes: [0, 0])
+}
+
+/// The class of a method times 1000, and its number there.
+enum AmqpMethod: Int {
+    case start = 10_010, startOk = 10_011, tune = 10_030, tuneOk = 10_031, open = 10_040, openOk = 10_041, close = 10_050
+    case openChannel = 20_010, closeChannel = 20_040
+    case declareExchange = 40_010, declareQueue = 50_010, bind = 50_020
+    case qos = 60_010, consume = 60_020, publish = 60_040, returned = 60_050, deliver = 60_060, ack = 60_080, nack = 60_120
+    case selectConfirms = 85_010, selectTransactions = 90_010, commit = 90_020
+}
+
+final class AmqpLink: TransportHandler {
+    enum Event {
+        case opened
+        case delivered(String, tag: Int, isRedelivered: Bool)
+        case returned(String)
+        case confirmed(tag: Int, isMultiple: Bool, isStored: Bool)
+        case ended
+    }
+
+    let name: String
+    let broker: Machine
+    private(set) var hasEnded = false
+    private let loop: VirtualLoop
+    private var onEvent: ((AmqpLink, Event) -> Void)?
+    private var transport: (any Transport)?
+    private var unread: [UInt8] = []
+    private var calls: [(response: Int, then: () -> Void)] = []
+    /// Makes the event of the method whose body comes next. Each body is one frame.
+    private var withBody: ((String) -> Event)?
+
+    init(_ name: String, to broker: Machine, onEvent: @escaping (AmqpLink, Event) -> Void) {
+        (self.name, self.broker, self.onEvent) = ("\(name)@\(broker.name)", broker, onEvent)
+        loop = VirtualLoop(index: 0, world: broker.world, life: ProcessLifetime(name))
+        let network = VirtualNetwork(internet: broker.internet, loops: [loop], life: loop.life)
+        network.connect(SocketAddress(host: broker.name, port: 5672), on: loop) { [self] result in
+            guard case .success(let made) = result, !hasEnded else { return end() }
+            transport = made
+            made.start(self)
+            made.send([.bytes(ByteSlice(Array("AMQP".utf8) + [0, 0, 9, 1]))])
+        }
+    }
+
+    /// Runs `action` in the loop of the connection after `delay` nanoseconds, unless it has ended by then.
+    func after(_ delay: Int64, _ action: @escaping () -> Void) { loop.enter(after: delay) { if !self.hasEnded { action() } } }
+
+    /// Ends the connection without a word.
+    func end() {
+        hasEnded = true
+        transport.take()?.closeAfterSending()
+        calls = []
+        onEvent.take()?(self, .ended)
+    }
+
+    // MARK: Sending
+
+    private func frame(_ kind: Int, on channel: Int = 1, _ payload: [UInt8]) -> [UInt8] {
+        AmqpFields().bits(kind).number(channel, width: 2).long(payload).bits(0xCE).bytes
+    }
+
+    func send(_ method: AmqpMethod, _ fields: AmqpFields, content: [UInt8] = []) {
+        let head = AmqpFields().number(method.rawValue / 1000, width: 2).number(method.rawValue % 1000, width: 2)
+        transport?.send([.bytes(ByteSlice(frame(1, on: method.rawValue < 20_000 ? 0 : 1, head.bytes + fields.bytes) + content))])
+    }
+
+    /// `then` runs when the response is there.
+    func call(_ method: AmqpMethod, _ fields: AmqpFields = AmqpFields(), then: @escaping () -> Void = {}) {
+        calls.append((method.rawValue + 1, then))
+        send(method, fields)
+    }
+
+    /// The message comes back if it has no queue.
+    func publish(_ body: String, to exchange: String, key: String) {
+        let header = AmqpFields().number(60 << 16, width: 4).number(body.utf8.count, width: 8).number(0, width: 2)
+        send(.publish, .reserved.names(exchange, key).bits(1), content: frame(2, header.bytes) + frame(3, Array(body.utf8)))
+    }
+
+    // MARK: Receiving
+
+    func receiveTarget() -> ReceiveTarget? { nil }
+    func sent() {}
+    func closed(_ reason: CloseReason) { end() }
+
+    func received(_ bytes: ByteSlice, isInTarget: Bool) {
+        unread += bytes.array
+        while !hasEnded, unread.count >= 7, case let count = AmqpLink.number(unread[3..<7]) + 8, count <= unread.count {
+            let (kind, payload) = (unread[0], Array(unread[7..<count - 1]))
+            unread.removeFirst(count)
+            if kind == 1 { read(AmqpLink.number(payload[0..<2]) * 1000 + AmqpLink.number(payload[2..<4]), Array(payload[4...])) }
+            if kind == 3, let event = withBody.take() { onEvent?(self, event(String(decoding: payload, as: UTF8.self))) }
+        }
+    }
+
+    private static func number(_ bytes: ArraySlice<UInt8>) -> Int { bytes.reduce(0) { $0 << 8 | Int($1) } }
+
+    private func read(_ id: Int, _ fields: [UInt8]) {
+        switch AmqpMethod(rawValue: id) {
+        case .start: send(.startOk, AmqpFields().long([]).names("PLAIN").long(Array("\0guest\0guest".utf8)).names("en_US"))
+        case .tune:
+            send(.tuneOk, AmqpFields().number(1, width: 2).number(8192, width: 4).number(0, width: 2))
+            send(.open, AmqpFields().names("/", "").bits(0))
+        case .openOk: call(.openChannel, AmqpFields().names("")) { [self] in onEvent?(self, .opened) }
+        case .close, .closeChannel:
+            broker.world.addTrace("\(name) is closed: \(String(decoding: fields[3..<3 + Int(fields[2])], as: UTF8.self))")
+            end()
+        case .deliver:
+            let start = 1 + Int(fields[0])
+            withBody = { .delivered($0, tag: AmqpLink.number(fields[start..<start + 8]), isRedelivered: fields[start + 8] == 1) }
+        case .returned: withBody = Event.returned
+        case .ack, .nack:
+            let (tag, isStored) = (AmqpLink.number(fields[0..<8]), id == AmqpMethod.ack.rawValue)
+            onEvent?(self, .confirmed(tag: tag, isMultiple: fields[8] & 1 == 1, isStored: isStored))
+        default:
+            precondition(calls.first?.response == id, "a method that nobody waits for: \(id)")
+            calls.removeFirst().then()
+        }
+    }
+}
