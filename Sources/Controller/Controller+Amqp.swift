@@ -64,7 +64,7 @@ extension Controller {
         // Clients of AMQP cannot ask for replicas, and expect that a queue outlives a node.
         if node.origin(of: "default.replication.factor") == .defaultValue {
             let count = image.brokers.values.count { $0.knowsQueues && !$0.isShuttingDown && !$0.isCordoned }
-            topic.replicationFactor = Int16(min(max(count, 1), 3))
+            topic.replicationFactor = Int16(clamping: min(max(count, 1), 3))
             if count >= 3, layers(topic: [:])["min.insync.replicas"] == "1" { settings.append(("min.insync.replicas", "2")) }
         }
         topic.configs = settings.map { key, value in CreateTopicsRequest.CreatableTopicConfig { ($0.name, $0.value) = (key, value) }
@@ -78,7 +78,7 @@ extension Controller {
 
     private func deleteQueue(_ words: [String]) throws(ApiError) -> [VersionedRecord] {
         guard let topic = words.first.flatMap({ Uuid($0) }).flatMap({ image.topics[$0] }),
-            words.count == 1 || Int32(words[1]) == topic.partitions[0]?.leaderEpoch.rawValue
+            words.count == 1 || topic.partitions[0].map({ "\($0.leaderEpoch.rawValue)" }) == words[1]
         else { return [] }
         guard queue(topic.name).isQueue || queue(topic.name).isDeclared else { throw ApiError(.invalidRequest) }
         let decision = deleteTopics(DeleteTopicsRequest { $0.topicNames = [topic.name] })

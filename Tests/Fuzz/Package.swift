@@ -60,7 +60,8 @@ let package = Package(
         room("Raft", ["Basics"]),
         room("Controller", ["Access", "ClusterImage", "WireProtocol", "Configuration", "Basics"]),
         .target(name: "CRe2"),
-        room("Patterns", ["CRe2"], linking: [":libre2.a", "stdc++"]),
+        .systemLibrary(name: "CPcre2"),
+        room("Patterns", ["CRe2", "CPcre2"], linking: [":libre2.a", ":libpcre2-8.a", "stdc++"]),
         room(
             "Groups",
             [

@@ -145,7 +145,7 @@ import Testing
             // Each wraps a library.
             if file.path == "Sources/Groups/Consumer/Xxh3.swift" { continue }
             if file.path == "Sources/Patterns/NamePattern.swift" { continue }
-            if file.path == "Sources/Broker/Listeners/JavaPattern.swift" { continue }
+            if file.path == "Sources/Patterns/JavaPattern.swift" { continue }
             for (index, line) in file.lines.enumerated() {
                 let code = line.split(separator: "//", maxSplits: 1, omittingEmptySubsequences: false)[0]
                 // What is said in texts is no code; every other part between quotation marks is one.

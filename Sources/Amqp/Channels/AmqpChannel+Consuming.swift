@@ -32,7 +32,7 @@ extension AmqpChannel {
         try host.requireRoom(Consumer.weight)
         ask(.consume(consumer.terms), of: queue, method) { [self] answer throws(AmqpError) in
             guard let answer else { throw AmqpError(.notFound, "no \(queue.title)") }
-            switch answer.refusal {
+            switch answer.rejection {
             case .exclusiveUse: throw AmqpError(.accessRefused, "\(queue.title) in exclusive use")
             case .tooManyConsumers:
                 throw AmqpError(
@@ -90,7 +90,7 @@ extension AmqpChannel {
         touch(consumer.handle)
         for (entry, _) in parked.filter({ $0.consumer === consumer }) {
             client.countParked(-entry.message.weight)
-            consumer.handle.settle(entry.id, consumer: consumer.terms.id, .unsent)
+            consumer.handle.dispose(entry.id, consumer: consumer.terms.id, .unsent)
         }
         parked.removeAll { $0.consumer === consumer }
     }
@@ -103,7 +103,9 @@ extension AmqpChannel {
     func receive(_ entry: QueuedMessage, for consumer: Consumer) {
         if consumer.isOfStream {
             consumer.terms.start = .offset(entry.id + 1)
-            guard consumer.wants(entry.message) else { return consumer.handle.settle(entry.id, consumer: consumer.terms.id, .done) }
+            guard consumer.wants(entry.message) else {
+                return consumer.handle.dispose(entry.id, consumer: consumer.terms.id, .done)
+            }
         }
         guard consumer.needsAcknowledgements, !hasRoom else { return deliver(entry, to: consumer) }
         parked.append((entry, consumer))
@@ -131,7 +133,7 @@ extension AmqpChannel {
         lastTag += 1
         guard isHeld else {
             touch(handle)
-            return handle.settle(entry.id, consumer: consumer, .done)
+            return handle.dispose(entry.id, consumer: consumer, .done)
         }
         held[lastTag] = Delivery(tag: lastTag, id: entry.id, handle: handle, consumer: consumer, time: host.loop.now)
         if consumer != 0 { consumedCount += 1 }
@@ -165,7 +167,7 @@ extension AmqpChannel {
                 return isOpen ? client.send(Frame.method(MethodId(60, 72), on: number) { $0.write(name: "") }) : ()
             }
             let handle = host.handle(of: queue)
-            guard isOpen else { return handle.settle(entry.id, consumer: 0, .unsent) }
+            guard isOpen else { return handle.dispose(entry.id, consumer: 0, .unsent) }
             handle.hold(entry.mark, consumer: 0)
             keep(entry, of: handle, consumer: 0, isHeld: needsAcknowledgement)
             send(MethodId(60, 71), entry.message, properties: properties(of: entry, in: queue)) {
@@ -244,10 +246,10 @@ extension AmqpChannel {
     }
 
     func finish(_ deliveries: [Delivery], _ outcome: Acknowledgement.Outcome) {
-        let settlement: Settlement = outcome == .done ? .done : outcome == .requeued ? .requeued : .rejected
+        let disposition: Disposition = outcome == .done ? .done : outcome == .requeued ? .requeued : .rejected
         for delivery in deliveries {
             if delivery.consumer != 0 { consumedCount -= 1 }
-            delivery.handle.settle(delivery.id, consumer: delivery.consumer, settlement)
+            delivery.handle.dispose(delivery.id, consumer: delivery.consumer, disposition)
             touch(delivery.handle)
         }
         deliverParked()

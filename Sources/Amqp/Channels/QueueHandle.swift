@@ -38,11 +38,11 @@ final class QueueHandle {
     /// Those that the leader has accepted.
     private var consumers: [Int64: Consumer] = [:]
     private var holds: [HoldKey: MessageMark] = [:]
-    /// Settlements that must be stored and are not known to be. `storedCount` of this term lie before them.
-    private var unstored: ArraySlice<(id: Int64, Settlement)> = []
+    /// Dispositions that must be stored and are not known to be. `storedCount` of this term lie before them.
+    private var unstored: ArraySlice<(id: Int64, Disposition)> = []
     private var storedCount = 0
-    /// Settlements that are alike, and leave in one letter.
-    private var settling: (ids: [Int64], consumer: Int64, settlement: Settlement)?
+    /// Dispositions that are alike, and leave in one letter.
+    private var disposing: (ids: [Int64], consumer: Int64, disposition: Disposition)?
     private var asks: [Ask] = []
     private var isDue = false
     private var isWatching = false
@@ -96,15 +96,15 @@ final class QueueHandle {
 
     func hold(_ mark: MessageMark, consumer: Int64) { holds[HoldKey(id: mark.id, consumer: consumer)] = mark }
 
-    func settle(_ id: Int64, consumer: Int64, _ settlement: Settlement) {
+    func dispose(_ id: Int64, consumer: Int64, _ disposition: Disposition) {
         guard !isGone else { return }
         holds[HoldKey(id: id, consumer: consumer)] = nil
-        if settlement.mustBeStored, queue.home == nil, queue.declared.kind != .stream { unstored.append((id, settlement)) }
-        if settling?.consumer != consumer || settling?.settlement != settlement {
-            sendSettled()
-            settling = ([], consumer, settlement)
+        if disposition.mustBeStored, queue.home == nil, queue.declared.kind != .stream { unstored.append((id, disposition)) }
+        if disposing?.consumer != consumer || disposing?.disposition != disposition {
+            sendDisposed()
+            disposing = ([], consumer, disposition)
         }
-        settling?.ids.append(id)
+        disposing?.ids.append(id)
         markDue()
     }
 
@@ -118,12 +118,12 @@ final class QueueHandle {
 
     /// A call of a handle that is not attached is dropped: the attachment has what follows from it.
     func send(_ call: QueueCall) {
-        sendSettled()
+        sendDisposed()
         if let term, let place { host.mailroom.send(.call(queue: queue.id, term: term, call), to: place.node) }
     }
 
-    private func sendSettled() {
-        if let (ids, consumer, settlement) = settling.take() { send(.settle(ids, consumer: consumer, settlement)) }
+    private func sendDisposed() {
+        if let (ids, consumer, disposition) = disposing.take() { send(.dispose(ids, consumer: consumer, disposition)) }
     }
 
     private var hasBusiness: Bool {
@@ -134,7 +134,7 @@ final class QueueHandle {
         isDue = false
         guard !isGone else { return }
         if term == nil, !isPausing, hasBusiness, let place { attach(to: place) }
-        sendSettled()
+        sendDisposed()
         appender.flush()
         for index in asks.indices where term != nil && !asks[index].isSent {
             guard asks[index].position <= appender.finishedCount || appender.isStalled else { continue }
@@ -148,7 +148,7 @@ final class QueueHandle {
     func attach(to new: QueuePlace, isNeeded: Bool = false) {
         guard new.epoch >= place?.epoch ?? .none else { return }
         waitsForRoom = false
-        (place, term, settling) = (new, nil, nil)
+        (place, term, disposing) = (new, nil, nil)
         appender.recall()
         guard hasBusiness || isNeeded else { return }
         guard host.mailroom.reaches(new.node) else { return detach() }
@@ -211,7 +211,7 @@ final class QueueHandle {
             appender.receive(verdict, for: number)
             markDue()
         case .deliver(let id, _, let entry):
-            guard let consumer = consumers[id] else { return settle(entry.id, consumer: id, .unsent) }
+            guard let consumer = consumers[id] else { return dispose(entry.id, consumer: id, .unsent) }
             hold(entry.mark, consumer: id)
             consumer.channel.receive(entry, for: consumer)
         case .answer(let number, let answer):

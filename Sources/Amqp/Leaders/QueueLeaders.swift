@@ -35,12 +35,12 @@ final class Guest {
     fileprivate(set) var isAttached = true
     /// What each of its consumers holds, as its broker sees it.
     private(set) var heldCounts: [Int64: Int] = [:]
-    /// Its settlements that must be stored, and those of them that it knows to be.
-    var settledCount = 0
+    /// Its dispositions that must be stored, and those of them that it knows to be.
+    var disposedCount = 0
     var storedCount = 0
-    /// The messages that it has rejected and whose dead letters are not stored, each with the number of settlements before it.
+    /// The messages that it has rejected and whose dead letters are not stored, each with the number of dispositions before it.
     var rejections: [Int64: Int] = [:]
-    /// Its questions that wait until so many settlements are stored.
+    /// Its questions that wait until so many dispositions are stored.
     var flushes: [(count: Int, respond: () -> Void)] = []
 
     fileprivate init(_ node: NodeId, term: Int64, of queue: Uuid, _ host: AmqpHost) {
@@ -184,7 +184,7 @@ final class QueueLeaders {
         }
         guard let leader = leaders[id], let guest = leader.guests.byNode[node], guest.term == term else { return }
         if case .attach(let attachment) = call { for claim in attachment.claims { guest.countHeld(1, by: claim.consumer) } }
-        if case .settle(let ids, let consumer, _) = call { guest.countHeld(-ids.count, by: consumer) }
+        if case .dispose(let ids, let consumer, _) = call { guest.countHeld(-ids.count, by: consumer) }
         leader.receive(call, from: guest)
         markDue(id)
     }

@@ -32,7 +32,7 @@ final class StreamLeader: QueueLeader {
                 if case .offset(let next) = terms.start { readers.append((Taker(guest, terms), next)) }
             }
         case .append(let number, let batch, _): log.append(batch) { guest.send(.appended(number: number, $0)) }
-        case .settle: break
+        case .dispose: break
         case .cancel(let id): readers.removeAll { $0.taker.guest === guest && $0.taker.terms.id == id }
         case .limit(let id, let prefetch): taker(id)?.terms.prefetch = prefetch
         case .ask(let number, .consume(let terms)):
@@ -40,7 +40,7 @@ final class StreamLeader: QueueLeader {
                 guard guest.isAttached else { return }
                 let hasRoom = readers.count < QueueLeaders.consumersMax
                 if hasRoom { readers.append((Taker(guest, terms), start)) }
-                guest.send(.answer(number: number, Answer(start: start, refusal: hasRoom ? nil : .tooManyConsumers)))
+                guest.send(.answer(number: number, Answer(start: start, rejection: hasRoom ? nil : .tooManyConsumers)))
                 host.leaders.markDue(queue.id)
             }
         case .ask(let number, _):

@@ -27,8 +27,8 @@ extension WorkQueue {
 
     private func answer(_ question: Question, of guest: Guest, _ respond: @escaping (Answer) -> Void) -> Bool {
         switch question {
-        case .flush where guest.settledCount > guest.storedCount:
-            guest.flushes.append((guest.settledCount, { respond(Answer()) }))
+        case .flush where guest.disposedCount > guest.storedCount:
+            guest.flushes.append((guest.disposedCount, { respond(Answer()) }))
             storeNow {}
         case .sync, .flush: respond(Answer())
         case .count:
@@ -40,7 +40,7 @@ extension WorkQueue {
             let count = store.readyCount
             store.purge()
             storeNow { respond(Answer(readyCount: count)) }
-        case .consume(let terms): respond(Answer(refusal: subscribe(terms, of: guest)))
+        case .consume(let terms): respond(Answer(rejection: subscribe(terms, of: guest)))
         case .get:
             dispatch()
             guard store.mayDeliver() else { return false }
@@ -56,7 +56,7 @@ extension WorkQueue {
         return true
     }
 
-    private func subscribe(_ terms: ConsumerTerms, of guest: Guest) -> Answer.Refusal? {
+    private func subscribe(_ terms: ConsumerTerms, of guest: Guest) -> Answer.Rejection? {
         guard takers.first?.terms.isExclusive != true, !terms.isExclusive || takers.isEmpty else { return .exclusiveUse }
         guard takers.count < QueueLeaders.consumersMax else { return .tooManyConsumers }
         add(Taker(guest, terms))

@@ -2,7 +2,7 @@
 // keeps the limits; `WorkQueue+Questions` takes what may have to wait.
 //
 // Rules: a message is held by one broker at a time. A new leader hands nothing out before the brokers have said what their channels hold. A
-// settlement takes effect at once, and its broker repeats it to the next leader until it is stored.
+// disposition takes effect at once, and its broker repeats it to the next leader until it is stored.
 //
 // Owner: the loop of the queues.
 
@@ -13,7 +13,7 @@ import Environment
 final class WorkQueue: QueueLeader {
     /// A broker that has not answered a roll call by then counts as dead.
     private static let rollCallTime = Duration.seconds(5)
-    /// Settlements are stored after this time, or when they are so many.
+    /// Dispositions are stored after this time, or when they are so many.
     private static let storeDelay = Duration.milliseconds(20)
     private static let unstoredMax = 1000
 
@@ -82,12 +82,17 @@ final class WorkQueue: QueueLeader {
         case .append(let number, let batch, let isRepeated) where !settings.rejects || isRepeated:
             append(batch, number, isRepeated: isRepeated, from: guest)
         case .append, .ask: requests.append((call, guest))
-        case .attach, .settle, .cancel, .limit: changes.append((guest.node, (call, guest)))
+        case .attach, .dispose, .cancel, .limit: changes.append((guest.node, (call, guest)))
         }
     }
 
     func forget(_ node: NodeId) {
-        awaited.remove(node)
+        // A broker that lives is asked again: the question, or its answer, was dropped.
+        if let epoch, awaited.contains(node), host.mailroom.reaches(node) {
+            host.mailroom.send(.rollCall(queue: queue.id, epoch), to: node)
+        } else {
+            awaited.remove(node)
+        }
         changes.append((node, nil))
     }
 
@@ -120,7 +125,7 @@ final class WorkQueue: QueueLeader {
     private func apply(_ call: QueueCall, of guest: Guest) {
         switch call {
         case .attach(let attachment): replace(guest.node, by: (guest, attachment))
-        case .settle(let ids, let consumer, let settlement): settle(ids, settlement, by: guest, consumer)
+        case .dispose(let ids, let consumer, let disposition): dispose(ids, disposition, by: guest, consumer)
         case .cancel(let id):
             takers.removeAll { $0.guest === guest && $0.terms.id == id }
             markUsed()
@@ -148,9 +153,9 @@ final class WorkQueue: QueueLeader {
                     isFirst: settings.hasOneActiveConsumer && (wasFirst || taker.heldCount > 0 && takers.first?.heldCount ?? 0 == 0)
                 )
             }
-            for (id, settlement) in attachment.unstored {
+            for (id, disposition) in attachment.unstored {
                 former[id] = nil
-                settle([id], settlement, by: guest, 0)
+                dispose([id], disposition, by: guest, 0)
             }
         }
         for id in former.keys { holds[id] = nil }
@@ -164,27 +169,27 @@ final class WorkQueue: QueueLeader {
         takers.insert(taker, at: isFirst ? 0 : last.map { $0 + 1 } ?? 0)
     }
 
-    private func settle(_ ids: [Int64], _ settlement: Settlement, by guest: Guest, _ consumer: Int64) {
+    private func dispose(_ ids: [Int64], _ disposition: Disposition, by guest: Guest, _ consumer: Int64) {
         var marks: [MessageMark] = []
         for id in ids {
             if let hold = holds[id] {
                 // A channel may still have a tag from before the message was given to another. What it has done is done.
-                guard settlement.mustBeStored || hold.node == guest.node && hold.consumer == consumer else { continue }
+                guard disposition.mustBeStored || hold.node == guest.node && hold.consumer == consumer else { continue }
                 holds[id] = nil
                 marks.append(hold.mark)
-            } else if settlement.mustBeStored, case let mark = MessageMark(id: id, bodyCount: 0, priority: nil), store.hold(mark) {
+            } else if disposition.mustBeStored, case let mark = MessageMark(id: id, bodyCount: 0, priority: nil), store.hold(mark) {
                 // A former leader has delivered it, and nobody has it now.
                 marks.append(mark)
             }
         }
-        switch settlement {
+        switch disposition {
         case .done: store.finish(marks.map(\.id), nil)
         case .rejected:
-            if settings.deadLetterExchange != nil { for mark in marks { guest.rejections[mark.id] = guest.settledCount } }
+            if settings.deadLetterExchange != nil { for mark in marks { guest.rejections[mark.id] = guest.disposedCount } }
             giveUp(marks.map(\.id), .rejected)
-        case .requeued, .unsent: takeBack(marks, wereSent: settlement == .requeued)
+        case .requeued, .unsent: takeBack(marks, wereSent: disposition == .requeued)
         }
-        if settlement.mustBeStored { guest.settledCount += ids.count }
+        if disposition.mustBeStored { guest.disposedCount += ids.count }
         storeSoon(ids.count)
     }
 
@@ -215,11 +220,11 @@ final class WorkQueue: QueueLeader {
 
     /// `then` runs when all changes so far are stored, unless this leader ends before that.
     func storeNow(then: @escaping () -> Void) {
-        let settled = guests.all.map { ($0, $0.rejections.values.min() ?? $0.settledCount) }
+        let disposed = guests.all.map { ($0, $0.rejections.values.min() ?? $0.disposedCount) }
         unstoredCount = 0
         store.store { [self] isStored in
             guard isStored else { return after(.milliseconds(100)) { $0.storeNow(then: then) } }
-            for (guest, count) in settled where count > guest.storedCount {
+            for (guest, count) in disposed where count > guest.storedCount {
                 guest.storedCount = count
                 if queue.home == nil { guest.send(.stored(count: count)) }
                 while guest.flushes.first?.count ?? .max <= count { guest.flushes.removeFirst().respond() }

@@ -22,7 +22,7 @@ struct MailReader {
     fileprivate mutating func uuid() throws -> Uuid { try reader.readUuid("id") }
     fileprivate mutating func bytes() throws -> ByteSlice { try reader.readSlice(count(), "bytes") }
     fileprivate mutating func epoch() throws -> LeaderEpoch { LeaderEpoch(Int32(clamping: try number())) }
-    fileprivate mutating func settlement() throws -> Settlement { try Settlement(rawValue: number()).given() }
+    fileprivate mutating func disposition() throws -> Disposition { try Disposition(rawValue: number()).given() }
     fileprivate mutating func message() throws -> Message { try Message(envelope: bytes(), body: bytes()).given() }
 
     /// Each element takes a byte at least, so that the mail bounds the memory.
@@ -52,9 +52,9 @@ struct MailReader {
             try .attach(
                 Attachment(
                     consumers: list { try $0.terms() }, claims: list { try ($0.mark(), $0.number()) },
-                    unstored: list { try ($0.id(), $0.settlement()) }))
+                    unstored: list { try ($0.id(), $0.disposition()) }))
         case 1: try .append(number: number(), bytes(), isRepeated: number() != 0)
-        case 2: try .settle(list { try $0.id() }, consumer: number(), settlement())
+        case 2: try .dispose(list { try $0.id() }, consumer: number(), disposition())
         case 3: try .cancel(consumer: number())
         case 4: try .limit(consumer: number(), prefetch: count())
         case 5: try .ask(number: number(), question())
@@ -104,7 +104,7 @@ struct MailReader {
             try .answer(
                 number: number(),
                 Answer(
-                    readyCount: count(), consumerCount: count(), start: id(), refusal: Answer.Refusal(rawValue: number()),
+                    readyCount: count(), consumerCount: count(), start: id(), rejection: Answer.Rejection(rawValue: number()),
                     entry: list { try $0.entry() }.first))
         case 4: try .stored(count: Int(id()))
         default: throw UnreadableMail()
@@ -173,15 +173,15 @@ extension ByteWriter {
                 put(mark.id, Int64(mark.bodyCount), Int64((mark.priority ?? -1) + 1), consumer)
             }
             put(counts: attachment.unstored.count)
-            for (id, settlement) in attachment.unstored { put(id, settlement.rawValue) }
+            for (id, disposition) in attachment.unstored { put(id, disposition.rawValue) }
         case .append(let number, let batch, let isRepeated):
             put(1, number)
             put(bytes: batch)
             put(isRepeated ? 1 : 0)
-        case .settle(let ids, let consumer, let settlement):
+        case .dispose(let ids, let consumer, let disposition):
             put(counts: 2, ids.count)
             for id in ids { put(id) }
-            put(consumer, settlement.rawValue)
+            put(consumer, disposition.rawValue)
         case .cancel(let consumer): put(3, consumer)
         case .limit(let consumer, let prefetch): put(4, consumer, Int64(prefetch))
         case .ask(let number, let question):
@@ -231,7 +231,7 @@ extension ByteWriter {
         case .answer(let number, let answer):
             put(3, number)
             put(counts: answer.readyCount, answer.consumerCount)
-            put(answer.start, answer.refusal?.rawValue ?? 0, answer.entry == nil ? 0 : 1)
+            put(answer.start, answer.rejection?.rawValue ?? 0, answer.entry == nil ? 0 : 1)
             if let entry = answer.entry { put(entry) }
         case .stored(let count): put(4, Int64(count))
         }

@@ -21,7 +21,7 @@ enum Letter {
 }
 
 /// What becomes of a message that a channel has held.
-enum Settlement: Int64 {
+enum Disposition: Int64 {
     case done
     case requeued
     case rejected
@@ -59,7 +59,7 @@ struct Attachment {
     /// What its channels hold, each with the id of its consumer, or 0.
     var claims: [(mark: MessageMark, consumer: Int64)] = []
     /// What no leader has said to be stored.
-    var unstored: [(id: Int64, Settlement)] = []
+    var unstored: [(id: Int64, Disposition)] = []
 }
 
 enum Question {
@@ -78,14 +78,14 @@ enum QueueCall {
     case attach(Attachment)
     /// A record batch. `isRepeated`: the log may have it already.
     case append(number: Int64, ByteSlice, isRepeated: Bool)
-    case settle([Int64], consumer: Int64, Settlement)
+    case dispose([Int64], consumer: Int64, Disposition)
     case cancel(consumer: Int64)
     case limit(consumer: Int64, prefetch: Int)
     case ask(number: Int64, Question)
 }
 
 struct Answer {
-    enum Refusal: Int64 {
+    enum Rejection: Int64 {
         case exclusiveUse = 1
         case tooManyConsumers
     }
@@ -94,7 +94,7 @@ struct Answer {
     var consumerCount = 0
     /// Where a consumer of a stream begins.
     var start: Int64 = 0
-    var refusal: Refusal?
+    var rejection: Rejection?
     /// What a get has found.
     var entry: QueuedMessage?
 }
@@ -117,6 +117,6 @@ enum QueueEvent {
     case appended(number: Int64, AppendVerdict)
     case deliver(consumer: Int64, client: UInt64, QueuedMessage)
     case answer(number: Int64, Answer)
-    /// So many settlements of this term are stored, of those that must be.
+    /// So many dispositions of this term are stored, of those that must be.
     case stored(count: Int)
 }

@@ -144,7 +144,8 @@ final class Mailroom {
     /// Returns the receipt. A fenced broker gets none: nobody would learn of its end.
     func receive(_ mail: ByteSlice) -> ByteSlice {
         var (reader, letters) = (MailReader(mail), [Letter]())
-        guard let sender = try? NodeId(Int32(reader.count())), let generation = try? reader.number(), generation < .max / 2,
+        guard let sender = try? NodeId(Int32(clamping: reader.count())), let generation = try? reader.number(),
+            generation < .max / 2,
             let first = try? reader.number(), first >= 0, sender != host.nodeId, reaches(sender)
         else { return .empty }
         while !reader.isAtEnd {
