@@ -51,10 +51,20 @@ extension Groundwork {
         guard response.errorCode == .none else { throw TestFailure("cannot alter \(group): \(response.errorCode)") }
     }
 
+    /// A call that is left of an earlier exchange makes the broker create the topic again, with replicas on the other brokers.
+    private func makeStateTopic() throws {
+        let name = "__share_group_state"
+        for _ in 0..<100 {
+            guard (try? make(name, [[1]])) == nil else { return }
+            _ = try peer.call(DeleteTopicsRequest { $0.topicNames = [name] }, version: 4)
+        }
+        try make(name, [[1]])
+    }
+
     /// Creates what the group of the request had.
     mutating func beforeShares(_ exchange: Exchange) throws {
         // The other brokers answer nothing.
-        if hasOthers { try make("__share_group_state", [[1]]) }
+        if hasOthers { try makeStateTopic() }
         switch exchange.key {
         case .shareGroupHeartbeat:
             let request = try exchange.request(ShareGroupHeartbeatRequest.self)
