@@ -8,9 +8,11 @@ import pika
 import pytest
 from pika.exceptions import AMQPConnectionError, ChannelClosedByBroker, ConnectionClosedByBroker, ProbableAuthenticationError
 
+import recorded
 from conftest import free_port, until
 from share_groups import martlet, share_consumer
 from test_amqp import amqp, channel, connect, consume, count, declare, drain, make_amqp, publish, pump  # noqa: F401
+from test_kafka_folders import SETTINGS
 from test_queues import counts, kcat, take
 from test_tls import certificates  # noqa: F401
 
@@ -51,6 +53,22 @@ def test_definitions_and_confirmed_messages_outlive_the_process_and_acknowledged
     channel.basic_publish("orders", "later", "last")
     assert drain(channel, "a.b") == ["high", "low", "last"] and drain(channel, "own") == []
     assert count(channel, "a_b") == count(channel, "no topic/has this name é") == 5
+
+
+def test_definitions_join_a_metadata_log_that_apache_kafka_has_written(make_broker_on, tmp_path):
+    port = free_port()
+    broker = make_broker_on(recorded.unpack("data-clean", tmp_path), *SETTINGS, f"martlet.amqp.listeners=AMQP://127.0.0.1:{port}")
+    until(lambda: " started " in broker.log.read_text())
+    broker.amqp_port = port
+    channel = connect(broker).channel()
+    # Enough for a snapshot.
+    for number in range(20):
+        channel.queue_bind(declare(channel, f"q{number}"), "amq.direct", "k")
+    until(lambda: "wrote a metadata snapshot" in broker.log.read_text())
+    broker.stop()
+    channel = start_again(broker)
+    channel.basic_publish("amq.direct", "k", "kept")
+    assert drain(channel, "q0") == drain(channel, "q19") == ["kept"]
 
 
 def test_messages_expire_into_dead_letters_after_a_start_though_no_client_comes(amqp, channel):

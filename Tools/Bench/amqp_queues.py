@@ -1,5 +1,5 @@
-"""Persistent messages of 1 KB through quorum queues by AMQP, with confirms and acknowledgements: one node of Martlet, and in turns one of
-RabbitMQ if RABBITMQ names its `rabbitmq-server`. Both sync a message before they confirm it.
+"""Persistent messages of 1 KB through quorum queues by AMQP, with confirms and acknowledgements: one node of Martlet, and in
+turns one of RabbitMQ if RABBITMQ names its `rabbitmq-server`. Both sync a message before they confirm it.
 
 One connection publishes to the queues in turn, and another one consumes: at a steady rate, and as fast as the broker confirms
 with at most WINDOW messages unconfirmed.
