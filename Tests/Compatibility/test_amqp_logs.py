@@ -217,7 +217,8 @@ def test_a_certificate_logs_in_by_tls(make_broker, certificates):
     def secure(**parameters):
         options = pika.SSLOptions(context, "localhost")
         return pika.BlockingConnection(pika.ConnectionParameters("localhost", port, ssl_options=options, **parameters)).channel()
-    assert count(guest := secure(), declare(guest, "r")) == 0
+    guest = secure()
+    assert count(guest, declare(guest, "r")) == 0
     context.load_cert_chain(f"{certificates}/client.crt", f"{certificates}/client.key")
     channel = secure(credentials=pika.credentials.ExternalCredentials())
     declare(channel, "q")
