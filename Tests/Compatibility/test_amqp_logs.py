@@ -154,6 +154,26 @@ def test_a_channel_that_holds_a_message_too_long_is_closed(make_amqp):
     assert taken(connection.channel(), "q")[0].redelivered
 
 
+def test_publishers_wait_for_room_on_the_disk_and_others_go_on(make_amqp):
+    amqp = make_amqp(f"martlet.disk.reserve.bytes={1 << 60}")
+    sender, channel, reasons = connect(amqp), connect(amqp).channel(), []
+    sender.add_on_connection_blocked_callback(lambda _, frame: reasons.append(frame.method.reason))
+    own = sender.channel()
+    declare(channel, "q")
+    pump(sender, lambda: publish(own, "q", "waits") or reasons)
+    assert reasons == ["low on disk"] and count(channel, "q") == 0
+    channel.queue_delete("q")
+    declare(own, "goes on")
+
+
+def test_a_large_message_for_many_queues_reaches_each_though_only_some_batches_fit_at_once(amqp, channel):
+    for number in range(12):
+        channel.queue_bind(declare(channel, f"q{number}"), "amq.fanout")
+    channel.confirm_delivery()
+    channel.basic_publish("amq.fanout", "", bytes(8 << 20))
+    assert [count(channel, f"q{number}") for number in range(12)] == [1] * 12
+
+
 def test_users_have_their_rights_in_their_virtual_hosts(amqp, channel):
     password = martlet(amqp, "user", "create", "alice").stdout.strip()
 

@@ -68,7 +68,7 @@ final class DefinitionWriter {
                 .resourceError, "no controller has stored the change: start more than half of the controllers, and try again")
         }
         let text = result.errorMessage ?? result.errorCode.message
-        let isOld = text.hasPrefix("Unknown resource type") || result.errorCode == .unsupportedVersion
+        let isOld = text.hasSuffix("resource type \(DescribeConfigsRequest.amqpType)") || result.errorCode == .unsupportedVersion
         return AmqpError(
             .preconditionFailed,
             isOld ? "the active controller runs Apache Kafka or an older release of Martlet: upgrade it first" : text)

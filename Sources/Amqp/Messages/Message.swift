@@ -85,7 +85,7 @@ final class Message: Sendable {
         }
         var properties = Properties()
         (properties.headers, properties[.deliveryMode]) = (fields.isEmpty ? nil : FieldTable(fields), Name([2]))
-        let lifetime = RecordTraits(record).expiry.map { Int($0.milliseconds - record.timestamp.milliseconds) }
+        let lifetime = RecordTraits(record).expiry.map { Int($0.milliseconds - max(0, record.timestamp.milliseconds)) }
         return Message(exchange: "", keys: [name], properties, body: body, timeToLive: lifetime)
     }
 

@@ -10,7 +10,11 @@ extension NodeConfiguration {
     package var amqpListeners: [Listener] { isBroker ? list(NodeConfiguration.amqpListenersKey).compactMap(Listener.init) : [] }
 
     /// Whether somebody has asked for them. Else the node starts without one whose port is taken.
-    package var needsAmqpListeners: Bool { origin(of: NodeConfiguration.amqpListenersKey) != .defaultValue }
+    package var needsAmqpListeners: Bool {
+        let key = NodeConfiguration.amqpListenersKey
+        // The container images have this variable, whether their users want AMQP or not.
+        return origin(of: key) != .defaultValue && !(origin(of: key) == .environment && self[key] == "AMQP://:5672")
+    }
 
     func checkAmqpListeners() -> ConfigurationProblem? {
         let names = ["AMQP", NodeConfiguration.secureAmqpName]

@@ -169,6 +169,8 @@ extension ClusterEvent {
 
         private static func ofSetting(_ record: MetadataRecord) -> Change? {
             switch record {
+            // Clients of AMQP change these with each connection.
+            case .config(let record) where DefinitionShard.isOne(record.resourceName): return nil
             case .config(let record):
                 let kind = ConfigurationResource.Kind(rawValue: record.resourceType)
                 let owner = record.resourceName.isEmpty ? "all brokers" : "\(kind?.title ?? "resource") \(record.resourceName)"
