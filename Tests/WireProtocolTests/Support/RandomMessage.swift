@@ -30,7 +30,7 @@ struct RandomMessage {
     let message: ProtocolSchema.Message
     let version: Int
     var random: SeededRandom
-    /// Whether unknown tags may be added; the dump does not show them.
+    /// Whether unknown tags may be added; the dump does not show them. Martlet's own, from 5000 on, are unknown to others.
     var unknownTags = true
 
     private var flexible: Bool { message.isFlexible(version) }
@@ -56,7 +56,7 @@ struct RandomMessage {
                 dump.add(field.memberName, value)
                 continue
             }
-            guard flexible, chance(60) else { continue }
+            guard flexible, unknownTags || tag < 5000, chance(60) else { continue }
             let (encoded, value) = make(field, flexible: true, depth: depth)
             if isDefault(value, of: field) { continue }
             tags.append((tag, encoded))
