@@ -23,13 +23,16 @@ package final class AmqpServer: Sendable {
 
     var node: NodeContext { replicas.node }
 
-    /// Opens the listeners of `martlet.amqp.listeners`. A broker without them still serves the queues that it leads.
+    /// Call it inside the loop of the queues. A broker without listeners still serves the queues that it leads.
+    @Sendable package static func equip(_ groups: LocalShareGroups) {
+        if groups.context.node.configuration.isBroker { groups.otherProtocol = HostOnDemand(groups) }
+    }
+
+    /// Opens the listeners of `martlet.amqp.listeners`.
     package static func start(_ replicas: ReplicaService, _ listeners: Listeners, queues: Confined<LocalShareGroups>)
         throws(StartFailure)
     {
         let (server, node) = (AmqpServer(replicas, queues), replicas.node)
-        guard node.configuration.isBroker else { return }
-        queues.confinement.post { queues.value.otherProtocol = HostOnDemand(queues.value) }
         for listener in node.configuration.amqpListeners {
             let entrance = Entrance(listener.name, for: .clients, closesIdleConnections: false) { AmqpSession($0, server) }
             do throws(StartFailure) {

@@ -52,7 +52,7 @@ extension Broker {
             onHalt: onHalt)
         broker.watchFolders()
         let starting = Handover(opened.metadata)
-        server.makeShards {
+        server.makeShards(equip: AmqpServer.equip) {
             broker.startMetadata(starting.take()) { failure in
                 completion(failure)
                 broker.finishStart()

@@ -47,8 +47,9 @@ package final class Server: Sendable {
         requestDelayMax = .seconds(Int64(node.configuration.int("quota.window.size.seconds")))
     }
 
-    /// Creates the shard of each loop; `completion` runs inside the controller's loop when all exist.
-    package func makeShards(_ completion: @escaping @Sendable () -> Void) {
+    /// Creates the shard of each loop; `completion` runs inside the controller's loop when all exist. `equip` gets the share groups
+    /// of the loop of the queues.
+    package func makeShards(equip: @escaping @Sendable (LocalShareGroups) -> Void, _ completion: @escaping @Sendable () -> Void) {
         let loops = node.environment.loops
         let limits = Limits(node.configuration, memory: node.environment.memoryBytes)
         let remaining = SharedCounter(loops.count)
@@ -56,6 +57,7 @@ package final class Server: Sendable {
             loop.post {
                 let shard = Shard(loop: loop, server: self, limits: limits)
                 self.shards.set(shard, in: loop)
+                if loop.index == loops.count - 1 { equip(shard.shares) }
                 self.replicas.addViewer(Confined(shard.updateView, to: loop))
                 if remaining.decrement() == 0 { self.node.controllerLoop.post(completion) }
             }

@@ -81,7 +81,9 @@ final class Machine {
                 // Often enough for a short history.
                 ("log.retention.check.interval.ms", "200"), ("log.cleaner.backoff.ms", "50"),
             ]
-            let values = (given + settings).map { ConfiguredValue(key: $0.0, value: $0.1, origin: .flag) }
+            // A simulated machine has no loopback address, where the default listener of AMQP is.
+            let amqp = settings.contains { $0.0 == "martlet.amqp.listeners" } ? [] : [("martlet.amqp.listeners", "")]
+            let values = (given + amqp + settings).map { ConfiguredValue(key: $0.0, value: $0.1, origin: .flag) }
             let configuration = try NodeConfiguration(values)
             try format(environment, configuration)
             broker = try Broker.start(environment, configuration, logger: logger, onHalt: halt) { failure in
