@@ -11,6 +11,7 @@ import Bytes
 import Client
 import ClusterImage
 import Environment
+import Log
 import Replication
 
 /// One world of this kind.
@@ -108,7 +109,11 @@ package final class DeathWorld {
         producer.send(ProducerRecord(partition: partition, value: ByteSlice([1])), to: DeathWorld.topic) { [self] result in
             if case .success(let delivery) = result {
                 written[partition] = sent
-                acknowledged[partition] = max(acknowledged[partition] ?? 0, delivery.offset.rawValue)
+                // Each record is sent after the result of the last one, so only a loss frees an offset for it.
+                let offset = delivery.offset.rawValue
+                if let last = acknowledged.updateValue(offset, forKey: partition), offset <= last {
+                    oracle.violate("D3 partition \(partition) acknowledges \(offset) after \(last)")
+                }
             }
             writer.inside(after: 10_000_000) { self.write(to: partition) }
         }
@@ -165,15 +170,25 @@ package final class DeathWorld {
         }
     }
 
-    /// All replicas have what was acknowledged.
+    /// The replica that leads in the latest epoch; nil while the lead passes from one to another.
+    private func leader(of partition: Int32) -> Partition? {
+        let id = TopicPartition(DeathWorld.topic, partition)
+        let leaders = nodes.compactMap { $0.broker?.partitions.first { $0.id == id && $0.leader != nil } }
+        return leaders.max { $0.leaderEpoch ?? .none < $1.leaderEpoch ?? .none }
+    }
+
+    /// A leader has what was acknowledged as soon as it leads. A new one learns from its followers that it is committed.
     private func compare() {
         for (partition, offset) in acknowledged.sorted(by: { $0.key < $1.key }) {
-            let ends = nodes.compactMap { node in
-                node.broker?.partitions.first { $0.id == TopicPartition(DeathWorld.topic, partition) && $0.leader != nil }?
-                    .highWatermark
+            _ = world.run(seconds: 1) { self.leader(of: partition) != nil }
+            guard let end = leader(of: partition)?.log.endOffset.rawValue else {
+                return oracle.violate("D3 partition \(partition) has no leader")
             }
-            if ends.max()?.rawValue ?? 0 <= offset {
-                oracle.violate("D3 partition \(partition) ends at \(ends), and \(offset) was acknowledged")
+            guard end > offset else {
+                return oracle.violate("D3 partition \(partition) ends at \(end), and \(offset) was acknowledged")
+            }
+            guard world.run(seconds: 5, until: { self.leader(of: partition)?.highWatermark.rawValue ?? 0 > offset }) else {
+                return oracle.violate("D3 partition \(partition) does not commit \(offset), which was acknowledged")
             }
         }
     }
