@@ -273,12 +273,19 @@ final class OlderProducer: TransactionalProducer {
     func add(
         _ offsets: [TopicPartition: Offset], of consumer: GroupConsumer, deadline: Instant, completion: @escaping TransactionHandler
     ) {
+        // The offsets go with the generation that has read them: in a later one their partitions may belong to another member.
+        add(offsets, of: consumer.settings.group, as: consumer.identity, deadline, completion)
+    }
+
+    private func add(
+        _ offsets: [TopicPartition: Offset], of group: String, as member: MemberIdentity, _ deadline: Instant,
+        _ completion: @escaping TransactionHandler
+    ) {
         guard !isAdding else {
             // Perhaps it gets its next epoch.
-            return after(10) { self.add(offsets, of: consumer, deadline: deadline, completion: completion) }
+            return after(10) { self.add(offsets, of: group, as: member, deadline, completion) }
         }
         guard let identity else { return completion(.failure(.invalid("there is no identity"))) }
-        let (group, member) = (consumer.settings.group, consumer.identity)
         let request = AddOffsetsToTxnRequest {
             ($0.transactionalId, $0.groupId) = (transactionalId, group)
             ($0.producerId, $0.producerEpoch) = (identity.id, identity.epoch)
