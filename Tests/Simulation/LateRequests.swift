@@ -83,7 +83,9 @@ package enum LateRequests {
         let (controller, near, far) = (nodes.controllers[0], nodes.brokers[0], nodes.brokers[1])
         guard nodes.begin(), nodes.ask(creation("orders"), version: 5, of: near)?.isDone ?? false,
             // The broker has its connection to the controller afterwards.
-            nodes.ask(creation("other"), version: 5, of: far)?.isDone ?? false
+            nodes.ask(creation("other"), version: 5, of: far)?.isDone ?? false,
+            // The response may come before the metadata. Only a broker that has known the topic shows that it is deleted.
+            nodes.world.run(seconds: 10, until: { nodes.image?.topic(named: "orders") != nil })
         else { return "the world does not begin" }
         nodes.internet.close(from: controller.name, to: far.name, for: 5_000_000_000)
         let deletion = DeleteTopicsRequest {
