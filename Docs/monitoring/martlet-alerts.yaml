@@ -175,6 +175,30 @@ groups:
           summary: "{{ $value }} dead letters of {{ $labels.group }} cannot be written"
           description: "`martlet group explain` says why. Their records count as unfinished, so that the queue can stop."
           runbook: "Docs/monitoring/alerts.md#martletdeadlettersunwritten"
+      - alert: MartletQueueDeadLetters
+        expr: >-
+          sum by (job, vhost, queue) (increase(martlet_amqp_queue_dead_letters_total[10m])) > 0
+        labels: {severity: info}
+        annotations:
+          summary: "The queue {{ $labels.queue }} in {{ $labels.vhost }} has given up messages as dead letters"
+          description: "Their header x-death says why. `martlet queue move` brings them back."
+          runbook: "Docs/monitoring/alerts.md#martletqueuedeadletters"
+      - alert: MartletQueueWithoutConsumers
+        expr: martlet_amqp_queue_ready_messages > 0 and martlet_amqp_queue_consumers == 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} messages wait in the queue {{ $labels.queue }} in {{ $labels.vhost }}, which has no consumer"
+          description: "Start its workers. `martlet amqp connections` shows who is connected."
+          runbook: "Docs/monitoring/alerts.md#martletqueuewithoutconsumers"
+      - alert: MartletPublishersBlocked
+        expr: martlet_amqp_blocked_connections > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} connections of AMQP cannot publish at {{ $labels.instance }}"
+          description: "A disk is full, or the memory for temporary queues. The log of the node says which."
+          runbook: "Docs/monitoring/alerts.md#martletpublishersblocked"
       - alert: MartletTransactionHangs
         expr: martlet_late_transactions > 0
         for: 10m

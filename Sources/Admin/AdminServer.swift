@@ -1,4 +1,5 @@
-// The admin listener of a node: metrics and health by HTTP. It serves from before the logs are opened until the process ends.
+// The listeners of a node for HTTP. The admin listener has metrics and health, the management listener RabbitMQ's API, and both have the console.
+// They serve from before the logs are opened until the process ends.
 
 import Basics
 package import Broker
@@ -28,7 +29,7 @@ package final class AdminServer: Sendable {
     private let watch: LoopWatch
     private let broker = SharedBroker()
     private let console: Console
-    private let server = Mutex<HttpServer?>(nil)
+    private let servers = Mutex<[HttpServer]>([])
 
     private init(_ node: NodeConfiguration, _ environment: Environment, _ progress: RecoveryProgress) {
         self.environment = environment
@@ -45,60 +46,94 @@ package final class AdminServer: Sendable {
         }
     }
 
-    /// Opens the admin listener of `node`. Returns nil if the node has none, or if the port of the default one is in use.
+    /// Opens the listeners of `node`. A default one whose port is in use is left out.
     package static func start(
         _ node: NodeConfiguration, _ environment: Environment, _ progress: RecoveryProgress, logger: Logger
-    ) throws(StartFailure) -> AdminServer? {
-        guard let listener = node.adminListener else { return nil }
+    ) throws(StartFailure) -> AdminServer {
         let admin = AdminServer(node, environment, progress)
-        do throws(NetworkError) {
-            let server = try HttpServer(SocketAddress(host: listener.host, port: listener.port)) { admin.handle($0) }
-            admin.server.withLock { $0 = server }
-            let address = "http://\(server.address)"
-            let hasConsole = node.isBroker && node["martlet.console"] != "off" && node.consoleRejection == nil
-            logger.info(
-                "broker", "serves metrics and health",
-                [("address", address)] + (hasConsole ? [("console", "\(address)/console/")] : []))
-            return admin
-        } catch {
-            let address = "http://\(SocketAddress(host: listener.host, port: listener.port))"
-            guard !node.asksForAdminListener, error.kind == .addressInUse else {
-                throw .network("\(address) (\(NodeConfiguration.adminListenerKey))", error)
+        if let listener = node.adminListener {
+            let key = (NodeConfiguration.adminListenerKey, isNeeded: node.asksForAdminListener)
+            try admin.open(listener, key, for: "metrics and health", HttpLimits(), logger) { admin.handle($0, at: listener) }
+        }
+        if let listener = node.managementListener {
+            let key = (NodeConfiguration.managementListenerKey, isNeeded: node.needsManagementListener)
+            try admin.open(listener, key, for: "RabbitMQ's management API", ManagementDoor.limits, logger) {
+                admin.handleManagement($0, at: listener)
             }
+        }
+        return admin
+    }
+
+    private func open(
+        _ listener: Listener, _ key: (name: String, isNeeded: Bool), for purpose: String, _ limits: HttpLimits, _ logger: Logger,
+        handler: @escaping HttpServer.Handler
+    ) throws(StartFailure) {
+        let wanted = SocketAddress(host: listener.host, port: listener.port)
+        do throws(NetworkError) {
+            let server = try HttpServer(wanted, limits: limits, handler: handler)
+            servers.withLock { $0.append(server) }
+            let address = "http://\(server.address)"
+            let hasConsole =
+                configuration.isBroker && configuration["martlet.console"] != "off"
+                && configuration.consoleRejection(at: listener) == nil
             logger.info(
-                "broker", "runs without metrics and health by HTTP, since another process uses the port",
-                [("address", address), ("set", NodeConfiguration.adminListenerKey)])
-            return nil
+                "broker", "serves \(purpose)", [("address", address)] + (hasConsole ? [("console", "\(address)/console/")] : []))
+        } catch {
+            guard !key.isNeeded, error.kind == .addressInUse else { throw .network("http://\(wanted) (\(key.name))", error) }
+            logger.info(
+                "broker", "runs without \(purpose) by HTTP, since another process uses the port",
+                [("address", "http://\(wanted)"), ("set", key.name)])
         }
     }
 
     /// Begins to serve metrics, readiness and the console of `broker`, which has opened its logs.
     package func attach(_ broker: Broker) { self.broker.value.withLock { $0 = broker } }
 
-    /// Ends the listener, and waits for the end of its thread.
-    package func stop() { server.withLock { $0 }?.stop() }
+    /// Ends the listeners, and waits for the end of their threads.
+    package func stop() { for server in servers.withLock(\.self) { server.stop() } }
 
     // MARK: Requests
 
-    private func handle(_ exchange: HttpExchange) {
-        let request = exchange.request
-        guard hosts.accept(request.headers["host"]) else {
+    /// Responds to a request with a foreign Host header, and to one for the console. Returns whether it was such.
+    private func handlePage(_ exchange: HttpExchange, at listener: Listener) -> Bool {
+        guard hosts.accept(exchange.request.headers["host"]) else {
             let text = "The Host header must have an IP address, localhost or a host name of the node's listeners."
-            return exchange.respond(HttpResponse(status: 403, text: text))
+            exchange.respond(HttpResponse(status: 403, text: text))
+            return true
         }
-        if Console.serves(request.path), configuration["martlet.console"] != "off" { return console.handle(exchange) }
+        guard Console.serves(exchange.request.path), configuration["martlet.console"] != "off" else { return false }
+        console.handle(exchange, closed: configuration.consoleRejection(at: listener).map { ConsoleClosed($0) })
+        return true
+    }
+
+    private func handleManagement(_ exchange: HttpExchange, at listener: Listener) {
+        guard !ManagementDoor.serves(exchange.request.path) else {
+            let server = broker.value.withLock(\.self)?.amqp
+            return ManagementDoor.handle(exchange, server, namesThisNode: hosts.accept(exchange.request.headers["host"]))
+        }
+        guard !handlePage(exchange, at: listener) else { return }
+        exchange.respond(
+            HttpResponse(
+                status: 404, text: "There is nothing here. Try /console or /api/overview; metrics are at the admin listener."))
+    }
+
+    private func handle(_ exchange: HttpExchange, at listener: Listener) {
+        let request = exchange.request
+        guard !handlePage(exchange, at: listener) else { return }
         guard request.method == .get || request.method == .head else {
             return exchange.respond(HttpResponse(status: 405, text: "Only GET and HEAD.", headers: [("Allow", "GET, HEAD")]))
         }
         switch request.path {
         case "/metrics": sendMetrics(exchange, MetricTable.families)
         case "/metrics/kafka": sendMetrics(exchange, KafkaMetricTable.families)
+        case "/metrics/rabbitmq": sendMetrics(exchange, RabbitMetricTable.families)
         case "/healthz/live": watch.check(exchange)
         case "/healthz/started": exchange.respond(started)
         case "/healthz/ready": sendReadiness(exchange)
         default:
             let text =
-                "There is nothing here. Try /console, /metrics, /metrics/kafka, /healthz/live, /healthz/ready or /healthz/started."
+                "There is nothing here. Try /console, /metrics, /metrics/kafka, /metrics/rabbitmq, /healthz/live, /healthz/ready or"
+                + " /healthz/started."
             exchange.respond(HttpResponse(status: 404, text: text))
         }
     }

@@ -10,7 +10,6 @@ import Security
 extension ConsoleEntry {
     /// `broker` is nil while the node opens its logs.
     init(_ node: NodeConfiguration, _ broker: Broker?) throws(ConsoleClosed) {
-        if let rejection = node.consoleRejection { throw ConsoleClosed(rejection) }
         guard node.isBroker else {
             throw ConsoleClosed("This node is a controller. Open the console of a broker.")
         }

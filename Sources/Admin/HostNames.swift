@@ -7,7 +7,7 @@ package struct HostNames: Sendable {
     private let names: Set<String>
 
     package init(_ node: NodeConfiguration) {
-        let listeners = [node.adminListener].compactMap(\.self) + node.listeners + node.advertised
+        let listeners = [node.adminListener, node.managementListener].compactMap(\.self) + node.listeners + node.advertised
         names = Set(listeners.map { $0.host.lowercased() }).union(["localhost"])
     }
 

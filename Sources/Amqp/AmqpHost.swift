@@ -6,10 +6,12 @@
 // Owner: the loop of the queues. The connections of other loops send it their commands by mailbox, so that nothing here needs a lock.
 
 import Basics
+import Bytes
 import ClusterImage
 import Configuration
 import Environment
 import Metadata
+import Monitoring
 import Operations
 import Replicas
 import Shares
@@ -32,6 +34,7 @@ final class AmqpHost {
     private(set) lazy var writer = DefinitionWriter(self)
     private(set) lazy var mailroom = Mailroom(self)
     private(set) lazy var leaders = QueueLeaders(self)
+    private(set) lazy var surveys = Surveys(self)
     /// For temporary queues and open transactions.
     let messageMemory: MemoryBudget
     /// For channels and consumers, beside the weight of the definitions.
@@ -50,6 +53,11 @@ final class AmqpHost {
     var diskAlarms: Set<Uuid> = []
     /// Rises with the work of routing.
     var routingSteps = 0
+    /// Requests of the management API without a response.
+    var runningCalls = 0
+    private(set) var meters: [AmqpSample.Event: Meter] = [:]
+    /// A sample with the sizes of bodies alone.
+    private(set) var sizes = AmqpSample()
     /// It begins with the time, so that no number of a former run of this broker comes again.
     private var lastSerial: Int64
     private var willStep = false
@@ -141,6 +149,8 @@ final class AmqpHost {
         case .reply(let host, let address, let message): table.hosts[host]?.replyChannels[address]?.deliverReply(message)
         case .catchUp(let offset): writer.catchUp(to: offset, for: sender)
         case .caughtUp(let offset): writer.markCaughtUp(sender, offset)
+        case .survey(let number, let question): mailroom.send(.report(number: number, report(question)), to: sender)
+        case .report(let number, let report): surveys.receive(report, number: number, from: sender)
         }
     }
 
@@ -190,17 +200,25 @@ final class AmqpHost {
         // All of these have references to the host.
         for (_, client) in clients.sorted(by: { $0.key < $1.key }) { client.end() }
         writer.close()
+        surveys.close()
         (handles, dueHandles, dirty, postponed) = ([:], [], [], [])
     }
 
     // MARK: Clients
 
-    func add(_ client: AmqpClient) { clients[client.id] = client }
+    /// All clients but errands, in order.
+    var connections: [AmqpClient] { clients.values.filter { $0.terms.origin != nil }.sorted { $0.id < $1.id } }
+
+    func add(_ client: AmqpClient) {
+        clients[client.id] = client
+        if client.terms.origin != nil { count(.connectionOpened) }
+    }
 
     func client(_ id: UInt64) -> AmqpClient? { clients[id] }
 
     func remove(_ client: AmqpClient) {
         clients[client.id] = nil
+        if client.terms.origin != nil { count(.connectionClosed) }
         blocked.removeAll { $0 === client }
     }
 
@@ -227,6 +245,17 @@ final class AmqpHost {
     }
 
     // MARK: Messages
+
+    func count(_ event: AmqpSample.Event, _ count: Int = 1) { meters[event, default: Meter()].add(count, at: loop.now) }
+
+    func countReceived(_ routed: RoutedMessage, isForConfirm: Bool) {
+        count(.received)
+        count(.routed, routed.queues.count)
+        if isForConfirm { count(.receivedForConfirm) }
+        let size = routed.message.body.count
+        sizes.sizes[AmqpSample.sizeBounds.firstIndex { size <= $0 } ?? 0] += 1
+        sizes.sizeSum += size
+    }
 
     func handle(of queue: QueueDefinition) -> QueueHandle {
         if let known = handles[queue.id] { return known }
@@ -259,6 +288,8 @@ final class AmqpHost {
                 former: message, queue: queue.name, reason: reason, exchange: exchange, key: queue.settings.deadLetterKey
             ).message(at: node.wallClock)
         else { return then(.stored) }
+        count([.expired: .expired, .length: .overflowed, .rejected: .rejected][reason] ?? .returnedTooOften)
+        queue.traffic(at: loop.now).deadLetterCount += 1
         let targets = table.host(queue.declaration.host).route(from: exchange, letter.keys, properties, steps: &routingSteps)
         publish(letter, to: targets.filter { !DeadLetter.wouldCircle(properties.headers ?? [:], to: $0.name) }, then: then)
     }

@@ -8,6 +8,7 @@ import Configuration
 import Environment
 package import Listeners
 package import Metadata
+import Monitoring
 import Operations
 package import Replicas
 package import Shares
@@ -17,7 +18,7 @@ package final class AmqpServer: Sendable {
     let replicas: ReplicaService
     private let queues: Confined<LocalShareGroups>
 
-    private init(_ replicas: ReplicaService, _ queues: Confined<LocalShareGroups>) {
+    package init(_ replicas: ReplicaService, queues: Confined<LocalShareGroups>) {
         (self.replicas, self.queues) = (replicas, queues)
     }
 
@@ -32,7 +33,7 @@ package final class AmqpServer: Sendable {
     package static func start(_ replicas: ReplicaService, _ listeners: Listeners, queues: Confined<LocalShareGroups>)
         throws(StartFailure)
     {
-        let (server, node) = (AmqpServer(replicas, queues), replicas.node)
+        let (server, node) = (AmqpServer(replicas, queues: queues), replicas.node)
         for listener in node.configuration.amqpListeners {
             let entrance = Entrance(listener.name, for: .clients, closesIdleConnections: false) { AmqpSession($0, server) }
             do throws(StartFailure) {
@@ -45,6 +46,27 @@ package final class AmqpServer: Sendable {
                     "broker", "serving no AMQP: its usual port is taken. Set martlet.amqp.listeners for another",
                     [("address", "\(listener.host):\(listener.port)")])
             }
+        }
+    }
+
+    /// Handles a request of the management API. `then` runs on any thread, unless the node stops.
+    package func manage(_ request: ManagementRequest, by caller: ApiUser, then: @escaping @Sendable (ManagementResponse) -> Void) {
+        post { ApiCall.serve(request, by: caller, $0, then: then) }
+    }
+
+    /// Checks a password for the management API. `then` runs on any thread, and gets nil for a wrong one.
+    package func logIn(_ user: [UInt8], _ password: [UInt8], isLocal: Bool, then: @escaping @Sendable (ApiUser?) -> Void) {
+        let accounts = Accounts(replicas)
+        switch user.count > 255
+            ? .refused(Accounts.wrongPassword)
+            : accounts.check(.password(user: Name(user), password), principal: .anonymous, isLocal: isLocal)
+        {
+        case .accepted(let name): then(ApiUser(name, accounts))
+        case .slow(let name, let isRight): node.environment.pool.run { then(isRight() ? ApiUser(name, accounts) : nil) }
+        case .refused(let reason):
+            node.logger.warning(
+                "connection", "refused a login at the management API", [("reason", reason)], atMostEvery: .seconds(10))
+            then(nil)
         }
     }
 
@@ -81,6 +103,8 @@ private final class HostOnDemand: QueueProtocol {
         // Its generations begin with the epoch of the broker.
         groups.context.node.brokerEpoch < 0 ? .empty : host.mailroom.receive(mail)
     }
+
+    var sample: AmqpSample? { made?.sample }
 
     func close() { made?.close() }
 }

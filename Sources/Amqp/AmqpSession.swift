@@ -164,8 +164,14 @@ final class AmqpSession: Session {
 
     private func open() {
         state = .open
-        let (id, terms, session) = (connection.number, handshake.terms, Confined(self, to: loop))
-        server.post { host in
+        var terms = handshake.terms
+        terms.origin = ClientOrigin(
+            peer: transport.remoteAddress, own: transport.localAddress, isEncrypted: connection.listener.name != "AMQP",
+            mechanism: handshake.mechanism, heartbeatSeconds: Int(handshake.heartbeat.components.seconds),
+            properties: handshake.properties,
+            time: server.node.wallClock)
+        let (id, session) = (connection.number, Confined(self, to: loop))
+        server.post { [terms] host in
             host.add(AmqpClient(id: id, terms, host) { output in session.confinement.post { session.value.take(output) } })
         }
         scheduleHeartbeat()

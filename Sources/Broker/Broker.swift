@@ -1,6 +1,7 @@
 // A node: connects the metadata, the replicas and the server, and starts and stops them. The environment is a parameter, so
 // that the simulator runs the same code.
 
+package import Amqp
 package import Basics
 package import ClusterImage
 import Configuration
@@ -83,6 +84,9 @@ package final class Broker: Sendable {
     package func clientEncryption(of listener: String) throws(SecurityError) -> TlsContext? {
         try networks.clientEncryption(of: listener)
     }
+    /// Nil until the node serves clients.
+    package var amqp: AmqpServer? { listeners.isServing ? AmqpServer(replicas, queues: server.queueGroups) : nil }
+
     package var nodeId: NodeId { node.nodeId }
     /// The replicas of this node, sorted.
     package var partitions: [Partition] { replicas.partitions }

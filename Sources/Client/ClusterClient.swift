@@ -61,10 +61,11 @@ package final class ClusterClient {
 
     /// Sends `request` until it has a response or `deadline` passes. The caller must check the error codes in the response.
     package func request<Request: RequestMessage>(
-        _ request: Request, to destination: Destination, deadline: Instant,
+        _ request: Request, to destination: Destination, deadline: Instant, isRepeatable: Bool = true,
         completion: @escaping (Result<Request.Response, ClientError>) -> Void
     ) {
         let attempt = RequestAttempt(self, request, destination, deadline, completion)
+        attempt.isRepeatable = isRepeatable
         loop.runNext { attempt.start() }
     }
 
@@ -111,6 +112,8 @@ final class RequestAttempt<Request: RequestMessage> {
     private let completion: (Result<Request.Response, ClientError>) -> Void
     private var last: ChannelError?
     private var backoff = Backoff()
+    /// Else a request that may have reached a broker is not sent again.
+    var isRepeatable = true
 
     init(
         _ client: ClusterClient, _ request: Request, _ destination: Destination, _ deadline: Instant,
@@ -161,7 +164,7 @@ final class RequestAttempt<Request: RequestMessage> {
             channel.send(request, timeout: timeout(on: channel, now)) { [self] result in
                 switch result {
                 case .success(let response): completion(.success(response))
-                case .failure(let error) where error.isRetriable && !client.isHopeless(error, for: destination):
+                case .failure(let error) where error.isRetriable && isRepeatable && !client.isHopeless(error, for: destination):
                     last = error
                     start()
                 case .failure(let error): completion(.failure(.channel(error)))
@@ -174,7 +177,7 @@ final class RequestAttempt<Request: RequestMessage> {
     /// requests a response may take longer.
     private func timeout(on channel: Channel, _ now: Instant) -> Duration {
         let longest = min(deadline - now, client.settings.requestTimeout)
-        guard destination == .any, channel.pendingCount == 0 else { return longest }
+        guard destination == .any, isRepeatable, channel.pendingCount == 0 else { return longest }
         // The connection goes on in the background, and is used as soon as it is ready.
         return min(longest, channel.state == .ready ? client.settings.failoverTimeout : client.settings.connectionTimeout)
     }

@@ -92,6 +92,7 @@ let tuningKeys = """
     martlet.amqp.guest.remote | bool | false | | r | works | Whether the user guest of AMQP may log in from other machines.
     martlet.amqp.consumer.timeout.ms | long | 1800000 | 0.. | r | works | For how long a channel of AMQP may hold a message before it is closed; 0 is for ever.
     martlet.amqp.queues.max.bytes | long | 0 | 0.. | r | works | The memory for messages in temporary AMQP queues and open transactions, at which publishers wait; 0 is an eighth of what the node may use.
+    martlet.management.listener | string | http://127.0.0.1:15672 | | r | works | The address of RabbitMQ's management API, http://HOST:PORT; without a value there is none. A node without AMQP listeners has it only if it is set.
     martlet.console | string | local | local,all,off | r | works | Where people get the console: local for an admin listener on this machine's own address alone, all for any address, off for nowhere.
     martlet.console.listener | ~string | | | r | works | The listener at which the console connects and its users log in; by default one with passwords.
     martlet.audit.log | string | "" | | r | works | The file for what clients were allowed and refused, or stderr; without a value refusals go to stderr.

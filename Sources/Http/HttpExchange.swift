@@ -34,7 +34,7 @@ package final class HttpExchange {
         // One request for each connection, so that the limits of a connection are those of a request.
         var all = response.headers + [("Connection", "close")]
         // The length would be that of the page which the client has (RFC 9110, 8.6).
-        if response.status != 304 { all.append(("Content-Length", "\(response.body.count)")) }
+        if response.status != 304, response.status != 204 { all.append(("Content-Length", "\(response.body.count)")) }
         for (name, value) in all { unsafe evhttp_add_header(headers, name, value) }
         if request.method != .head {
             // Safety: the bytes live during the call, which copies them.
@@ -60,7 +60,10 @@ extension HttpRequest {
     /// Copies a request of evhttp.
     fileprivate init(_ handle: OpaquePointer) {
         let command = unsafe evhttp_request_get_command(handle)
-        let methods = [EVHTTP_REQ_GET: Method.get, EVHTTP_REQ_HEAD: .head, EVHTTP_REQ_POST: .post]
+        let methods = [
+            EVHTTP_REQ_GET: Method.get, EVHTTP_REQ_HEAD: .head, EVHTTP_REQ_POST: .post, EVHTTP_REQ_PUT: .put,
+            EVHTTP_REQ_DELETE: .delete,
+        ]
         // Safety: the texts and bytes belong to the request or its connection, which live during this call.
         let address = unsafe evhttp_request_get_evhttp_uri(handle)
         let path = unsafe evhttp_uri_get_path(address).map { unsafe String(cString: $0) }

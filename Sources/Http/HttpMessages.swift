@@ -21,7 +21,7 @@ package struct HttpLimits: Sendable {
 
 package struct HttpRequest: Sendable {
     package enum Method: Sendable {
-        case get, head, post, other
+        case get, head, post, put, delete, other
     }
 
     package var method: Method

@@ -44,6 +44,12 @@ extension PartitionLog {
         }
     }
 
+    /// Ends the mapping of the segment with `offset`, for a reader that will not come back to it: its pages count as memory of the process.
+    package func unmapSegment(holding offset: Offset) {
+        let view = view
+        view.segments[PartitionLog.segmentIndex(holding: offset, in: view)].unmap()
+    }
+
     private func batches(
         from first: (position: Int, header: BatchHeader), _ limit: Offset, _ recordsMax: Int, _ bytesMax: Int,
         _ reading: inout SegmentReading

@@ -57,6 +57,7 @@ package struct LoopShares: Hashable, Sendable {
     package var sessionCount: Int
     /// Records that have failed too often and got no dead letters, by group and topic, if the last one did so within an hour.
     package var failures: [[String]: Int] = [:]
+    package var amqp: AmqpSample?
 
     package init(samples: [ShareSample] = [], counters: ShareCounters = ShareCounters(), sessionCount: Int = 0) {
         self.samples = samples

@@ -28,6 +28,7 @@ extension LocalShareGroups {
         var shares = LoopShares(
             samples: samples, counters: counters, sessionCount: groups.values.reduce(0) { $0 + $1.sessions.count })
         for (group, topic, count) in losses.failures(at: context.loop.now) { shares.failures[[group, topic], default: 0] += count }
+        shares.amqp = otherProtocol?.sample
         return shares
     }
 }

@@ -44,7 +44,7 @@ enum BrokerCommand {
         real.start()
         let reports = ServiceReports.begin(real.environment)
         let end = GracefulStop(real, reports, logger)
-        let admin: AdminServer?
+        let admin: AdminServer
         do {
             try handleSignals(real, reports, end) { ConfigurationReload.logChanges(options, node, logger) }
             let halt: @Sendable (StartFailure) -> Void = { reason in
@@ -59,7 +59,7 @@ enum BrokerCommand {
                 logger.error("broker", "cannot start", [("reason", "\(failure)")])
                 Process.exit(1)
             }
-            admin?.attach(broker)
+            admin.attach(broker)
             end.brokerStarted(broker)
         } catch {
             Process.write("martlet broker: \(error)\(advice(on: error))\n", toError: true)
@@ -67,7 +67,7 @@ enum BrokerCommand {
         }
         // Work in the thread pool completes first, so that no file is half written.
         real.join()
-        admin?.stop()
+        admin.stop()
         Process.exit(end.isClean ? 0 : 1)
     }
 

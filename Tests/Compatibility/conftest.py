@@ -18,9 +18,9 @@ FULL = os.environ.get("MARTLET_FULL") == "1"
 
 
 # Each worker has ports of its own, below those of outgoing connections: nobody takes one between its choice and its use. Every
-# second one: nodes of `make cluster` have their controllers on the next.
+# second one: nodes of `make cluster` have their controllers on the next. Any broker may take 15672 for its management API.
 WORKER = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0")[2:])
-PORTS = itertools.cycle(range(10_000 + WORKER % 4 * 5_000, 15_000 + WORKER % 4 * 5_000, 2))
+PORTS = itertools.cycle(port for port in range(10_000 + WORKER % 4 * 5_000, 15_000 + WORKER % 4 * 5_000, 2) if port != 15672)
 
 
 def until(condition, seconds=120, what="it did not come to that"):

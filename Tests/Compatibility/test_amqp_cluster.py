@@ -6,6 +6,7 @@ import os
 import random
 import threading
 import time
+import urllib.parse
 
 import pika
 import pytest
@@ -14,6 +15,7 @@ from pika.exceptions import AMQPError, ChannelClosedByBroker
 
 from chaos_cluster import Cluster
 from conftest import FULL, free_port, go_on, pause, until
+from management import Api
 
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 
@@ -33,8 +35,9 @@ class AmqpCluster(Cluster):
         super().__init__(folder, has_links)
         self.connections = []
         for node in self.nodes:
-            node.amqp_port = free_port()
+            node.amqp_port, node.api = free_port(), Api(free_port())
             node.settings |= {"martlet.amqp.listeners": f"AMQP://127.0.0.1:{node.amqp_port}",
+                              "martlet.management.listener": f"http://127.0.0.1:{node.api.port}",
                               "share.coordinator.state.topic.num.partitions": 3}
 
     def channel(self, node):
@@ -78,6 +81,23 @@ def cluster(shared_cluster):
     shared_cluster.revive()
     yield shared_cluster
     shared_cluster.hang_up()
+
+
+def test_the_management_api_of_each_broker_has_the_whole_cluster(cluster):
+    leader, first, second = cluster.declare("managed")
+    assert second.api.publish("managed", "a") and second.api.publish("managed", "b")
+    channel = cluster.channel(first)
+    channel.basic_qos(prefetch_count=1)
+    channel.basic_consume("managed", lambda *_: None)
+    found = second.api("GET", "queues/%2f/managed")
+    assert (found["messages_ready"], found["messages_unacknowledged"], found["leader"]) == (1, 1, f"martlet@{leader.number}")
+    assert [node["running"] for node in second.api("GET", "nodes")] == [True] * 3
+    [consumer] = found["consumer_details"]
+    second.api("DELETE", "connections/" + urllib.parse.quote(consumer["channel_details"]["connection_name"], safe=""), expect=204)
+    until(lambda: second.api.length("managed") == (2, 0))
+    leader.kill()
+    until(lambda: second.api.length("managed") == (2, 0))
+    assert [node["name"] for node in second.api("GET", "nodes") if not node["running"]] == [f"martlet@{leader.number}"]
 
 
 def kill(node):

@@ -216,10 +216,11 @@ def test_a_policy_holds_for_queues_that_are_there_and_is_exported_with_them(amqp
     until(lambda: count(channel, "letters") == 2)
     assert drain(channel, "letters") == ["a", "b"] and count(channel, "jobs") == 1
     saved = json.loads(martlet(amqp, "amqp", "export").stdout)
-    assert {name: len(found) for name, found in saved.items()} == {
-        "vhosts": 1, "permissions": 0, "policies": 2, "exchanges": 1, "queues": 2, "bindings": 1}
+    assert {name: len(found) for name, found in saved.items() if found and isinstance(found, list)} == {
+        "vhosts": 1, "policies": 2, "exchanges": 1, "queues": 2, "bindings": 1}
     assert saved["queues"][0] == {
-        "name": "jobs", "vhost": "/", "durable": False, "auto_delete": False, "arguments": {"x-max-length": 3}}
+        "name": "jobs", "vhost": "/", "durable": False, "auto_delete": False,
+        "arguments": {"x-max-length": 3, "x-queue-type": "classic"}}
     assert saved["bindings"][0]["destination"] == "letters" and saved["policies"][0]["definition"]["max-length"] == 1
     martlet(amqp, "amqp", "policy", "delete", "high")
     until(lambda: count(channel, "jobs") == 0)

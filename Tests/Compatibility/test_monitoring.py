@@ -122,17 +122,18 @@ def test_prometheus_finds_every_series_of_the_dashboard_and_the_alerts(three, pr
     until(lambda: all(prometheus(f"count({name})") for name in KAFKA_SERIES), 30, "series of Kafka")
     assert prometheus('sum(kafka_consumergroup_lag{consumergroup="readers"}) == 15')
     assert prometheus("count(count by (topic) (kafka_topic_partitions))")[0]["value"][1] == "3"
+    # Prometheus scrapes each node at another moment, and only the leader of the quorum has some of the series.
+    until(lambda: prometheus('count(up{job="martlet"} == 1) == 3'), 30, "a scrape of each node")
     texts = expressions()
     names = {name for text in texts for name in re.findall(r"\b(?:martlet|process)_\w+", text)}
-    # Without TLS and share groups these have no series, so the table of metrics must name them.
+    # Without TLS, share groups and AMQP these have no series, so the table of metrics must name them.
     table = "".join(file.read_text() for file in (ROOT / "Sources/Monitoring").glob("MetricTable*.swift"))
-    names -= {name for name in names if re.match("martlet_(share|certificate)_", name) and f'"{name}"' in table}
+    names -= {name for name in names if re.match("martlet_(share|certificate|amqp)_", name) and f'"{name}"' in table}
     missing = [name for name in sorted(names) if not prometheus(f"count({name})")]
     assert not missing, f"no node has {missing}"
     for text in texts:
         prometheus(text)
     assert prometheus("sum(martlet_controller_active) == 1")
-    until(lambda: prometheus('count(up{job="martlet"} == 1) == 3'), 30, "a scrape of each node")
     assert not prometheus('ALERTS{severity="critical",alertstate="firing"}')
 
 

@@ -24,7 +24,7 @@ struct Explanations {
         (DescribeConfigsRequest.connectionsType, byName(ConnectionExplanation.explain)),
         (DescribeConfigsRequest.eventsType, byName(EventExplanation.explain)),
         (DescribeConfigsRequest.rejectionsType, byName(RejectionExplanation.explain)),
-        (DescribeConfigsRequest.amqpType, byName(AmqpDefinitions.explain)),
+        (DescribeConfigsRequest.amqpType, byName(AmqpManagement.explain)),
         (DescribeConfigsRequest.searchType, SearchExplanation.explain),
     ]
 

@@ -5,6 +5,7 @@ import Bytes
 import Configuration
 import Environment
 import Metadata
+import Monitoring
 
 extension AmqpChannel {
     // MARK: Consumers
@@ -131,6 +132,9 @@ extension AmqpChannel {
     /// Gives a message the next tag. One that needs no acknowledgement is done.
     private func keep(_ entry: QueuedMessage, of handle: QueueHandle, consumer: Int64, isHeld: Bool) {
         lastTag += 1
+        delivered.add(1, at: host.loop.now)
+        host.count(consumer == 0 ? (isHeld ? .got : .gotAsDone) : (isHeld ? .delivered : .deliveredAsDone))
+        if entry.isRedelivered { host.count(.redelivered) }
         guard isHeld else {
             touch(handle)
             return handle.dispose(entry.id, consumer: consumer, .done)
@@ -164,6 +168,7 @@ extension AmqpChannel {
         ask(.get, of: queue, method) { [self] answer throws(AmqpError) in
             guard let answer else { throw AmqpError(.notFound, "no \(queue.title)") }
             guard let entry = answer.entry else {
+                host.count(.gotNothing)
                 return isOpen ? client.send(Frame.method(MethodId(60, 72), on: number) { $0.write(name: "") }) : ()
             }
             let handle = host.handle(of: queue)
@@ -247,6 +252,7 @@ extension AmqpChannel {
 
     func finish(_ deliveries: [Delivery], _ outcome: Acknowledgement.Outcome) {
         let disposition: Disposition = outcome == .done ? .done : outcome == .requeued ? .requeued : .rejected
+        if outcome == .done { host.count(.acknowledged, deliveries.count) }
         for delivery in deliveries {
             if delivery.consumer != 0 { consumedCount -= 1 }
             delivery.handle.dispose(delivery.id, consumer: delivery.consumer, disposition)

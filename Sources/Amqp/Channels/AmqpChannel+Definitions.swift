@@ -5,6 +5,7 @@ import Basics
 import Bytes
 import ClusterImage
 import Metadata
+import Monitoring
 import Operations
 import Replicas
 import Shares
@@ -98,6 +99,8 @@ extension AmqpChannel {
         }
         guard !declaration.isPassive else { return try count(virtualHost.queue(declaration.name, for: client), given, method) }
         let isNamed = !declaration.name.isEmpty
+        declaration = virtualHost.withUsualType(declaration)
+        host.count(.queueDeclared)
         if !isNamed { declaration.name = host.makeName("amq.gen-") }
         try client.require(.configure, .queue(declaration.name))
         let settings = try QueueSettings(declaration, isNamed: isNamed)
@@ -132,6 +135,7 @@ extension AmqpChannel {
             }
             try virtualHost.requireEqual(declaration, settings.kind, virtualHost.queue(known.name, for: client))
             guard isMade else { return count(known, given, method) }
+            host.count(.queueCreated)
             lastQueue = known.name
             return respond(to: method, declared: known.name, Answer())
         }
@@ -197,6 +201,7 @@ extension AmqpChannel {
             guard !ifUnused || counts.consumerCount == 0 else { throw AmqpError(.preconditionFailed, "\(queue.title) in use") }
             queue.doomedIn = queue.home == nil ? nil : queue.doomedIn
             try commit(host.writer.removal(of: [queue]), method) { [self] in
+                host.count(.queueDeleted)
                 respond(to: method) { $0.writeInteger(UInt32(clamping: queue.declared.kind == .stream ? 0 : counts.readyCount)) }
             }
         }
@@ -223,6 +228,7 @@ extension AmqpChannel {
         guard !binding.source.isEmpty, binding.destination != .exchange("") else { throw VirtualHost.defaultExchangeError }
         try client.require(.write, binding.destination)
         try client.require(.read, .exchange(binding.source))
+        try client.require(.read, keys: [binding.key], of: binding.source)
         return Binding(binding)
     }
 

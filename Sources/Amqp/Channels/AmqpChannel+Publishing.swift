@@ -2,6 +2,8 @@
 
 import Basics
 import Bytes
+import Environment
+import Monitoring
 
 /// A message with the queues that it was routed to when it came.
 struct RoutedMessage {
@@ -62,6 +64,8 @@ extension AmqpChannel {
     /// faster than the logs write.
     func publish(_ publication: Publication, _ command: Command) throws(AmqpError) -> Bool {
         let routed = try route(publication, command.content)
+        published.add(1, at: host.loop.now)
+        host.countReceived(routed, isForConfirm: mode == .confirming)
         guard mode != .transactional else {
             uncommittedMessages.append(routed)
             host.messageMemory.used += routed.weight
@@ -72,6 +76,7 @@ extension AmqpChannel {
         client.beginPublish(byteCount)
         enqueue(routed) { [self] fate in
             client.finishPublish(byteCount)
+            if tag != nil { host.count(.confirmed) }
             if let tag, confirms.finish(tag, isStored: fate == .stored) { client.confirmSoon(self) }
         }
         return false
@@ -105,6 +110,7 @@ extension AmqpChannel {
             if given.headers != nil {
                 (keys, hidden) = try (keys + self.keys(in: "CC", of: given), self.keys(in: "BCC", of: given))
             }
+            try client.require(.write, keys: keys + hidden, of: name)
             if !hidden.isEmpty { properties.headers?["BCC"] = nil }
             return RoutedMessage(
                 message: Message(exchange: name, keys: keys, properties, body: body), isMandatory: publication.isMandatory,
@@ -114,7 +120,7 @@ extension AmqpChannel {
 
     /// Returns the properties as consumers get them.
     private func checked(_ given: Properties) throws(AmqpError) -> Properties {
-        if let user = given[.userId], user != client.terms.user {
+        if let user = given[.userId], user != client.terms.user, !client.terms.isImpersonator {
             throw AmqpError(
                 .preconditionFailed, "user_id property set to '\(user)' but authenticated user was '\(client.terms.user)'")
         }
@@ -153,7 +159,10 @@ extension AmqpChannel {
             if host.mailroom.hasRoom(for: node) {
                 host.mailroom.send(.reply(host: virtualHost.name, address: message.keys[0], message), to: node)
             }
-        } else if routed.queues.isEmpty, routed.isMandatory {
+        } else if routed.queues.isEmpty, !routed.isMandatory {
+            host.count(.dropped)
+        } else if routed.queues.isEmpty {
+            host.count(.returned)
             send(MethodId(60, 50), message) {
                 $0.writeInteger(UInt16(312))
                 for name in ["NO_ROUTE", message.exchange, message.keys[0]] { $0.write(name: name) }

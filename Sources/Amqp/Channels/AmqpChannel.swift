@@ -8,7 +8,7 @@ import Bytes
 import Environment
 
 final class AmqpChannel {
-    static let weight = 512
+    static let weight = 640
     /// For how long the end of a channel waits for its messages and acknowledgements to be stored.
     private static let closeTime = Duration.seconds(10)
 
@@ -27,6 +27,8 @@ final class AmqpChannel {
     let virtualHost: VirtualHost
     var mode = Mode.plain
     var confirms = Confirms()
+    var published = Meter()
+    var delivered = Meter()
     /// Publishes that do not have their fates, and who waits until there is none.
     var openCount = 0
     var onPublished: [() -> Void] = []

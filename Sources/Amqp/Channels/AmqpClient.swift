@@ -4,6 +4,8 @@
 
 import Basics
 import Bytes
+import Environment
+import Monitoring
 import Operations
 
 /// What a connection has agreed on in its handshake.
@@ -18,6 +20,21 @@ struct ClientTerms: Sendable {
     var takesCancels = false
     /// It understands connection.blocked.
     var takesBlocks = false
+    /// Its messages may name any user.
+    var isImpersonator = false
+    /// Nil for an errand of the management API.
+    var origin: ClientOrigin?
+}
+
+/// What the management API shows of a connection.
+struct ClientOrigin: Sendable {
+    let peer: SocketAddress
+    let own: SocketAddress
+    let isEncrypted: Bool
+    let mechanism: Name
+    let heartbeatSeconds: Int
+    let properties: FieldTable
+    let time: Timestamp
 }
 
 /// What the host hands a session.
@@ -73,7 +90,7 @@ final class AmqpClient {
     private var owed: [NodeId: Int] = [:]
     /// What the rights of the user allow, as of a revision of them.
     private var allowed: (revision: Int, permissions: Set<Permission>) = (0, [])
-    private var isBlocked = false
+    private(set) var isBlocked = false
     private var isPostponed = false
     /// The client has closed the connection, and waits for the response.
     private var isClosing = false
@@ -85,7 +102,7 @@ final class AmqpClient {
     }
 
     var takesReplies: Bool { unsentCount < AmqpClient.unsentMax }
-    private var sortedChannels: [AmqpChannel] { channels.values.sorted { $0.number < $1.number } }
+    var sortedChannels: [AmqpChannel] { channels.values.sorted { $0.number < $1.number } }
 
     func owns(_ queue: QueueDefinition) -> Bool { queue.home?.node == host.nodeId && queue.home?.owner == id }
 
@@ -104,6 +121,15 @@ final class AmqpClient {
         guard !allowed.permissions.contains(Permission(kind: kind, subject: subject)) else { return }
         guard rights.allows(kind, subject.nameForRights) else { return try refuse(kind, subject) }
         allowed.permissions.insert(Permission(kind: kind, subject: subject))
+    }
+
+    /// Throws unless the user may publish or bind with these keys.
+    func require(_ kind: Rights.Kind, keys: [Name], of name: Name) throws(AmqpError) {
+        guard !virtualHost.topicRights.isEmpty, let rights = virtualHost.topicRights[[terms.user, name]],
+            let exchange = virtualHost.exchanges[name], exchange.kind == .topic,
+            let key = keys.first(where: { !rights.allows(kind, $0) })
+        else { return }
+        throw AmqpError(.accessRefused, "\(kind) access to topic '\(key)' in \(exchange.title) refused for user '\(terms.user)'")
     }
 
     private func refuse(_ kind: Rights.Kind, _ subject: Destination) throws(AmqpError) {
@@ -242,6 +268,7 @@ final class AmqpClient {
         try host.requireRoom(AmqpChannel.weight)
         host.definitionMemory.used += AmqpChannel.weight
         channels[number] = AmqpChannel(number, self)
+        if terms.origin != nil { host.count(.channelOpened) }
         send(Frame.method(MethodId(20, 11), on: number) { $0.write(long: []) })
     }
 
@@ -259,6 +286,7 @@ final class AmqpClient {
         channel.sendConfirms()
         channels[channel.number] = nil
         host.definitionMemory.used -= AmqpChannel.weight
+        if terms.origin != nil { host.count(.channelClosed) }
         channel.release()
     }
 

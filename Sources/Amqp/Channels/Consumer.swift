@@ -10,6 +10,8 @@ final class Consumer {
     let channel: AmqpChannel
     let handle: QueueHandle
     let needsAcknowledgements: Bool
+    /// What the management API shows of them.
+    let arguments: FieldTable
     /// As the next leader shall know it.
     var terms: ConsumerTerms
     /// Deliveries that it may hold, whatever its channel may; 0 for any number.
@@ -21,6 +23,7 @@ final class Consumer {
     init(_ subscription: Subscription, tag: Name, _ channel: AmqpChannel, _ queue: QueueDefinition) throws(AmqpError) {
         let (arguments, kind) = (subscription.arguments, queue.declared.kind)
         (self.tag, self.channel, handle) = (tag, channel, channel.host.handle(of: queue))
+        self.arguments = FieldTable(Array(arguments.summary.fields.prefix(4)))
         (needsAcknowledgements, ownPrefetch) = (subscription.needsAcknowledgements, channel.prefetch.each)
         terms = ConsumerTerms(
             id: channel.host.nextSerial(), client: channel.client.id, prefetch: 0, priority: arguments["x-priority"]?.number ?? 0,

@@ -1,12 +1,15 @@
 // Definitions as the metadata log has them: a key and a value, both texts. The parts of a key have slashes between them, and %XX for each byte
 // that is no plain letter. A table is in Base64.
 //
-//     host/HOST                                      1
+//     host/HOST                                      a table: description, tags, default_queue_type
+//     user//NAME                                     a table: tags, password_hash, hashing_algorithm
 //     exchange/HOST/NAME                             a table: id, type, durable, auto_delete, internal, arguments, stamp
 //     queue/HOST/NAME                                a table: id, home, epoch, owner, auto_delete, arguments (a temporary queue)
 //     binding/HOST/SOURCE/q or e/DESTINATION/KEY/ARGUMENTS    the ids of source and destination
 //     policy/HOST/NAME                               a table: pattern, apply-to, priority, definition
+//     operator-policy/HOST/NAME                      the same
 //     rights/HOST/USER                               a table: configure, write, read
+//     topic-rights/HOST/USER/EXCHANGE                a table: write, read
 //
 // Any other queue is a topic, whose key `martlet.amqp.declaration` has its table. A binding counts only while both ids are those of its ends,
 // so that it never outlives one of them.
@@ -19,8 +22,10 @@ import Controller
 import WireProtocol
 
 struct DefinitionKey {
-    enum Kind: String {
-        case host, exchange, queue, binding, policy, rights
+    enum Kind: String, CaseIterable {
+        case host, exchange, queue, binding, policy, rights, user
+        case operatorPolicy = "operator-policy"
+        case topicRights = "topic-rights"
     }
 
     let kind: Kind
@@ -28,8 +33,8 @@ struct DefinitionKey {
     /// What follows the virtual host.
     private let parts: [[UInt8]]
 
-    init(_ kind: Kind, _ host: Name, _ name: Name? = nil) {
-        (self.kind, self.host, parts) = (kind, host, name.map { [$0.bytes] } ?? [])
+    init(_ kind: Kind, _ host: Name, _ name: Name? = nil, _ exchange: Name? = nil) {
+        (self.kind, self.host, parts) = (kind, host, [name, exchange].compactMap { $0?.bytes })
     }
 
     init(_ binding: Binding, in host: Name) {
@@ -46,13 +51,26 @@ struct DefinitionKey {
     init?(_ text: String) {
         let all = text.utf8.split(separator: UInt8(ascii: "/"), omittingEmptySubsequences: false).map(DefinitionKey.unescaped)
         guard all.count >= 2, let kind = Kind(rawValue: String(decoding: all[0], as: UTF8.self)),
-            all.count == (kind == .host ? 2 : kind == .binding ? 7 : 3)
+            all.count == (kind == .host ? 2 : kind == .binding ? 7 : kind == .topicRights ? 4 : 3)
         else { return nil }
         (self.kind, host, parts) = (kind, Name(all[1]), Array(all[2...]))
     }
 
     var text: String { ([kind.rawValue] + ([host.bytes] + parts).map(DefinitionKey.escaped)).joined(separator: "/") }
     var name: Name { Name(parts.first ?? []) }
+    var names: [Name] { parts.map { Name($0) } }
+
+    /// Its parts as RabbitMQ's JSON names them; nil for what channels make.
+    var fields: FieldTable? {
+        switch kind {
+        case .host: ["name": .text(host)]
+        case .user: ["name": .text(name)]
+        case .policy, .operatorPolicy: ["vhost": .text(host), "name": .text(name)]
+        case .rights: ["user": .text(name), "vhost": .text(host)]
+        case .topicRights: ["user": .text(name), "vhost": .text(host), "exchange": .text(parts[1])]
+        case .exchange, .queue, .binding: nil
+        }
+    }
 
     var binding: Binding? {
         guard kind == .binding, let arguments = FieldTable(text: String(decoding: parts[4], as: UTF8.self)) else { return nil }
@@ -69,7 +87,7 @@ struct DefinitionKey {
         return String(decoding: text, as: UTF8.self)
     }
 
-    private static func unescaped(_ text: Substring.UTF8View) -> [UInt8] {
+    static func unescaped(_ text: Substring.UTF8View) -> [UInt8] {
         var (bytes, rest) = ([UInt8](), text)
         while let byte = rest.popFirst() {
             let escaped = byte == 0x25 ? UInt8(String(decoding: rest.prefix(2), as: UTF8.self), radix: 16) : nil

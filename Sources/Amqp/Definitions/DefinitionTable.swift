@@ -29,6 +29,8 @@ final class DefinitionTable {
     /// The image that the table is made of; nil before the first.
     private var image: ClusterImage?
     private var changes = Changes()
+    /// The definitions that no channel makes, as objects of the management API, by the texts of their keys.
+    private var stored: [String: (key: DefinitionKey, object: FieldTable)] = [:]
 
     var endOffset: Offset { image?.endOffset ?? .zero }
 
@@ -41,6 +43,12 @@ final class DefinitionTable {
     }
 
     func value(_ key: String) -> String? { image?.amqpDefinition(key) }
+
+    func keys(_ kind: DefinitionKey.Kind) -> [DefinitionKey] {
+        stored.filter { $0.value.key.kind == kind }.sorted { $0.key < $1.key }.map(\.value.key)
+    }
+    func object(_ key: DefinitionKey) -> FieldTable? { stored[key.text]?.object }
+    func objects(_ kind: DefinitionKey.Kind) -> [FieldTable] { keys(kind).compactMap(object) }
 
     func apply(_ view: ClusterView) -> Changes {
         let former = exchange(&image, with: view.image)
@@ -60,14 +68,20 @@ final class DefinitionTable {
         for id in topics { if let topic = view.image.topics[id] { updateTopic(id, topic.name) } }
         for entry in added where entry.key.kind != .binding { add(entry) }
         for entry in added where entry.key.kind == .binding { add(entry) }
-        for name in Set((removed + added).filter { $0.key.kind == .policy }.map(\.key.host)) { applyPolicies(host(name)) }
+        for name in Set((removed + added).filter { [.policy, .operatorPolicy].contains($0.key.kind) }.map(\.key.host)) {
+            applyPolicies(host(name))
+        }
         return exchange(&changes, with: Changes())
     }
 
     private func add(_ entry: Entry) {
         let (host, name, table) = (host(entry.key.host), entry.key.name, FieldTable(text: entry.value) ?? [:])
+        if let fields = entry.key.fields { stored[entry.text] = (entry.key, fields + table) }
         switch entry.key.kind {
-        case .host: break
+        case .user: break
+        case .host: host.usualType = table["default_queue_type"]
+        case .operatorPolicy: host.operatorPolicies[name] = try? Policy(table)
+        case .topicRights: host.topicRights[entry.key.names] = Rights(topics: table, of: name, in: host.name)
         case .policy: host.policies[name] = try? Policy(table)
         case .rights: change(rights: try? Rights(table), of: name, in: host)
         case .exchange:
@@ -92,8 +106,12 @@ final class DefinitionTable {
 
     private func remove(_ entry: Entry) {
         let (host, name) = (host(entry.key.host), entry.key.name)
+        stored[entry.text] = nil
         switch entry.key.kind {
-        case .host: changes.hasRights = true
+        case .user: break
+        case .host: (host.usualType, changes.hasRights) = (nil, true)
+        case .operatorPolicy: host.operatorPolicies[name] = nil
+        case .topicRights: host.topicRights[entry.key.names] = nil
         case .policy: host.policies[name] = nil
         case .rights: change(rights: nil, of: name, in: host)
         case .exchange:

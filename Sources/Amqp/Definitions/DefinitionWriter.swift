@@ -6,6 +6,7 @@
 import Basics
 import Environment
 import Metadata
+import Monitoring
 import WireProtocol
 
 final class DefinitionWriter {
@@ -141,6 +142,7 @@ final class DefinitionWriter {
     /// Deletes queues that have lost their reason, and tries until they are gone. `then` runs after the first attempt.
     func discard(_ queues: [QueueDefinition], then: @escaping () -> Void = {}) {
         guard !queues.isEmpty, !host.isClosed else { return then() }
+        host.count(.queueDeleted, queues.count)
         for queue in queues {
             queue.doomedIn = host.place(of: queue)?.epoch ?? LeaderEpoch.none
             doomed.insert(queue.id)

@@ -5,6 +5,17 @@ import Patterns
 struct Policy {
     private static let targets = ["all", "queues", "classic_queues", "quorum_queues", "streams", "exchanges"]
 
+    private static let keys: [Name] = [
+        "message-ttl", "expires", "max-length", "max-length-bytes", "max-age", "overflow", "dead-letter-exchange",
+        "dead-letter-routing-key",
+        "delivery-limit", "alternate-exchange",
+    ]
+    /// These ask for what every queue has.
+    private static let needlessKeys: [Name] = [
+        "dead-letter-strategy", "queue-leader-locator", "queue-master-locator", "queue-mode", "queue-version", "target-group-size",
+        "max-in-memory-length", "max-in-memory-bytes", "stream-max-segment-size-bytes", "stream-filter-size-bytes",
+    ]
+
     private let pattern: JavaPattern
     private let target: String
     /// Of several that match, only that with the highest one counts.
@@ -16,6 +27,16 @@ struct Policy {
         pattern = try JavaPattern(table["pattern"]?.string ?? "", refusesSets: false)
         (target, priority) = (table["apply-to"]?.string ?? "all", table["priority"]?.number ?? 0)
         definition = table["definition"]?.table ?? [:]
+    }
+
+    static func knows(_ key: Name) -> Bool { keys.contains(key) || needlessKeys.contains(key) || key.hasPrefix("ha-") }
+
+    /// A definition under that of an operator's policy: of two numbers the lower one counts, and else the operator's value.
+    static func joined(_ definition: FieldTable, _ limits: FieldTable) -> FieldTable {
+        limits.fields.reduce(into: definition) { joined, limit in
+            if let own = joined[limit.name]?.number, let most = limit.value.number, (0..<max(0, most)).contains(own) { return }
+            joined[limit.name] = limit.value
+        }
     }
 
     /// Why a policy would not do what it says; nil if it would.
@@ -38,13 +59,11 @@ struct Policy {
                 if value.string.flatMap(QueueSettings.Overflow.init) == nil {
                     return "overflow must be drop-head, reject-publish or reject-publish-dlx"
                 }
-            // These ask for what every queue has.
-            case "dead-letter-strategy", "queue-leader-locator", "queue-master-locator", "queue-mode", "queue-version": break
-            case _ where name.hasPrefix("ha-"): break
+            case "max-age": if value.name.flatMap(QueueSettings.age) == nil { return "max-age must be a time such as 7D or 12h" }
             default:
-                return
-                    "Martlet has no '\(name)' in policies; expected message-ttl, expires, max-length, max-length-bytes, overflow,"
-                    + " dead-letter-exchange, dead-letter-routing-key, delivery-limit or alternate-exchange"
+                if !knows(name) {
+                    return "Martlet has no '\(name)' in policies; expected \(keys.map(\.description).joined(separator: ", "))"
+                }
             }
         }
         return nil
@@ -70,6 +89,17 @@ struct Rights {
         for kind in Kind.allCases {
             guard let text = table[Name(kind.rawValue.utf8)]?.string, !text.isEmpty else { continue }
             patterns[kind] = try JavaPattern(text, refusesSets: false)
+        }
+    }
+
+    /// For the routing keys of one topic exchange. `{username}` and `{vhost}` in an expression stand for those names.
+    init(topics table: FieldTable, of user: Name, in host: Name) {
+        for kind in [Kind.write, .read] {
+            guard var text = table[Name(kind.rawValue.utf8)]?.string, !text.isEmpty else { continue }
+            for (variable, name) in [("{username}", user), ("{vhost}", host)] {
+                text = text.replacing(variable, with: "\\Q\(name.description.replacing("\\E", with: "\\E\\\\E\\Q"))\\E")
+            }
+            patterns[kind] = try? JavaPattern(text, refusesSets: false)
         }
     }
 

@@ -25,6 +25,8 @@ final class QueueDefinition {
     var settings: QueueSettings
     /// The leader epoch in which this broker has decided that the queue ends, and asks the controller for that.
     var doomedIn: LeaderEpoch?
+    /// Nil until this broker has counted something as its leader.
+    private(set) var knownTraffic: QueueTraffic?
 
     private init?(_ id: Uuid, _ declaration: QueueDeclaration, home: Home?, topic: QueueConfiguration?) {
         guard var declared = try? QueueSettings(declaration, isNamed: true) else { return nil }
@@ -53,6 +55,13 @@ final class QueueDefinition {
         guard queue.isQueue || queue.isDeclared, declaration.topic == name, !declaration.isTemporary else { return nil }
         self.init(id, declaration, home: nil, topic: queue)
         guard queue.isQueue != (declared.kind == .stream) else { return nil }
+    }
+
+    /// What counts at its leader. To ask for it is a use of the queue.
+    func traffic(at now: Instant) -> QueueTraffic {
+        let traffic = knownTraffic ?? QueueTraffic()
+        (traffic.lastUse, knownTraffic) = (now, traffic)
+        return traffic
     }
 
     var isDoomed: Bool { doomedIn != nil }

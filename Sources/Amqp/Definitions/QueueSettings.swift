@@ -113,7 +113,12 @@ struct QueueSettings {
         func lower(_ own: Int, _ name: Name, from least: Int = 0) -> Int {
             policy[name]?.number.flatMap { $0 < least ? nil : min(own, $0) } ?? own
         }
-        guard kind != .stream else { return }
+        guard kind != .stream else {
+            (ageMax, bytesMax) = (
+                policy["max-age"]?.name.flatMap(QueueSettings.age) ?? ageMax, policy["max-length-bytes"]?.number ?? bytesMax
+            )
+            return
+        }
         if case let time = lower(timeToLive ?? .max, "message-ttl"), time < .max { timeToLive = time }
         if case let time = lower(.max, "expires", from: 1), time <= Message.millisecondsMax {
             unusedMax = min(unusedMax ?? .milliseconds(time), .milliseconds(time))

@@ -6,14 +6,17 @@
 import Basics
 import ClusterImage
 import Log
+import Monitoring
 import Operations
 import Replicas
 import Replication
+import Shares
 
 /// What serves a queue or a stream.
 protocol QueueLeader: AnyObject {
     var hasEnded: Bool { get }
     var guests: Guests { get }
+    var consumerCount: Int { get }
 
     /// Takes a call of the present term of `guest`. `work` follows.
     func receive(_ call: QueueCall, from guest: Guest)
@@ -172,6 +175,30 @@ final class QueueLeaders {
     }
 
     func closeAll() { for id in leaders.keys.sorted() { close(id) } }
+
+    // MARK: Figures
+
+    /// Nil unless this broker leads the queue.
+    func length(of queue: QueueDefinition) -> AmqpSample.Queue? {
+        guard host.place(of: queue)?.node == host.nodeId else { return nil }
+        var length = AmqpSample.Queue(host: queue.declaration.host.description, name: queue.name.description)
+        (length.consumers, length.deadLetters) = (leaders[queue.id]?.consumerCount ?? 0, queue.knownTraffic?.deadLetterCount ?? 0)
+        if queue.home != nil, let leader = leaders[queue.id] as? WorkQueue {
+            (length.ready, length.unacknowledged) = (leader.store.readyCount, leader.holds.count)
+        } else if let replica = host.context.view.topic(queue.id)?.replicas[0] {
+            let (ready, held, members) =
+                queue.declared.kind == .stream
+                ? (Int(max(0, replica.highWatermark - replica.log.startOffset)), 0, 0) : host.groups.length(ofQueue: replica)
+            (length.ready, length.unacknowledged, length.consumers) = (ready, held, length.consumers + members)
+        }
+        return length
+    }
+
+    /// The broker and the id of the only consumer that gets messages; nil if all do.
+    func activeConsumer(of queue: QueueDefinition) -> String? {
+        guard queue.settings.hasOneActiveConsumer else { return nil }
+        return (leaders[queue.id] as? WorkQueue)?.takers.first.map { "\($0.guest.node) \($0.terms.id)" }
+    }
 
     // MARK: Letters
 

@@ -26,6 +26,8 @@ final class QueueLog {
     private var isReading = false
     private var isForgetting = false
     private var wasUsed = false
+    /// The offset of the message that was asked for last.
+    private var lastAsked: Int64 = -1
     private var growth: Partition.WatchToken?
 
     init(_ queue: QueueDefinition, _ replica: Partition, _ epoch: LeaderEpoch, _ host: AmqpHost) {
@@ -43,9 +45,21 @@ final class QueueLog {
         let operation = AppendOperation(
             host.context, for: QueueCaller(host.context), count: 1, acks: -1, timeoutMs: 10_000, allowsZstd: false,
             checkTransaction: { _, _, _, finish in finish(.failure(UnreadableMail())) },
-            finish: { operation in then(operation.parts[0].result.map(QueueLog.verdict) ?? .again) })
+            finish: { [self] operation in
+                if case .stored(let base, _, _) = operation.parts[0].result { keepIfNext(batch, at: base) }
+                then(operation.parts[0].result.map(QueueLog.verdict) ?? .again)
+            })
         operation.append(batch, to: 0, of: host.context.view.topic(queue.id))
         operation.startWaiting()
+    }
+
+    /// Consumers that keep up get a batch without a read of the log. The append has written offset and time into it, unless it was there.
+    private func keepIfNext(_ bytes: ByteSlice, at base: Offset) {
+        guard chunks.last?.range.upperBound == base.rawValue, !hasEnded, bytes.count <= Chunk.bytesMax, base > .zero,
+            // It may be a part of much larger mail.
+            let batch = RecordBatch(ByteSlice(bytes.array)), batch.header.baseOffset == base, let chunk = try? Chunk(batch)
+        else { return }
+        _ = keep(chunk)
     }
 
     private static func verdict(_ outcome: AppendOutcome) -> AppendVerdict {
@@ -78,6 +92,7 @@ final class QueueLog {
     func message(at offset: Int64) -> Lookup {
         guard offset >= start else { return .none }
         guard let chunk = chunk(at: offset) else { return .later }
+        lastAsked = offset
         return chunk.record(at: offset).map {
             .found(QueuedMessage(id: offset, message: Message.of($0, in: queue.name), arrival: $0.timestamp))
         } ?? .none
@@ -116,6 +131,12 @@ final class QueueLog {
     }
 
     private func keep(_ chunk: Chunk) -> Chunk {
+        // The consumers of a queue seldom come back to what they have passed.
+        if queue.settings.kind != .stream, let last = chunks.last, last.range.upperBound == lastAsked + 1,
+            chunk.range.contains(lastAsked + 1)
+        {
+            host.leaders.cachedCount -= chunks.removeLast().byteCount
+        }
         if chunks.count >= QueueLog.chunksMax { host.leaders.cachedCount -= chunks.removeFirst().byteCount }
         chunks.append(chunk)
         host.leaders.cachedCount += chunk.byteCount
@@ -145,7 +166,7 @@ final class QueueLog {
 
 /// The records of some batches.
 final class Chunk: Sendable {
-    private static let bytesMax = 128 << 10
+    static let bytesMax = 128 << 10
     /// What a compressed batch of a Kafka client may become.
     private static let expandedMax = 256 << 20
 
@@ -160,6 +181,7 @@ final class Chunk: Sendable {
     init(_ log: PartitionLog, _ wanted: Range<Offset>, _ wait: DiskAccess) throws {
         let batches = try log.batches(
             from: wanted.lowerBound, limit: wanted.upperBound, recordsMax: 1000, bytesMax: Chunk.bytesMax, wait)
+        log.unmapSegment(holding: wanted.lowerBound)
         guard let first = batches.first?.header, let last = batches.last?.header else { throw LogReadError.offsetOutOfRange }
         let aborted =
             batches.contains(where: \.header.isTransactional)
@@ -178,6 +200,14 @@ final class Chunk: Sendable {
         }
         range = min(first.baseOffset, wanted.lowerBound).rawValue..<end.rawValue
         (self.records, byteCount) = (records, count + records.count * MemoryLayout<Record>.stride)
+    }
+
+    /// A batch that a broker has built.
+    init(_ batch: RecordBatch) throws {
+        var (reader, records) = (try RecordReader(batch, expansionLimit: batch.bytes.count), [Record]())
+        while let record = try reader.next() { records.append(record) }
+        range = batch.header.baseOffset.rawValue..<batch.header.nextOffset.rawValue
+        (self.records, byteCount) = (records, batch.bytes.count + records.count * MemoryLayout<Record>.stride)
     }
 
     func record(at offset: Int64) -> Record? {

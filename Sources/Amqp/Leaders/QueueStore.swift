@@ -99,3 +99,9 @@ func records(of batch: ByteSlice) -> [Record] {
     while let record = try? reader.next() { found.append(record) }
     return found
 }
+
+extension QueueDefinition {
+    func countAppend(_ batch: ByteSlice, _ verdict: AppendVerdict, at now: Instant) {
+        if case .stored = verdict { traffic(at: now).published.add(Int(RecordBatch(batch)?.header.recordCount ?? 0), at: now) }
+    }
+}

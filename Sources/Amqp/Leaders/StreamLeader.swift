@@ -3,14 +3,22 @@
 // Owner: the loop of the queues.
 
 import Basics
+import ClusterImage
+import Controller
+import Environment
 import Log
+import Metadata
 import Operations
 import Records
+import Replicas
 import Replication
+import WireProtocol
 
 final class StreamLeader: QueueLeader {
     /// Offsets that a consumer passes in one turn of the loop.
     private static let offsetsPerTurn = 1000
+
+    private static let policyKey = "martlet.amqp.policy"
 
     private let queue: QueueDefinition
     private let log: QueueLog
@@ -18,10 +26,12 @@ final class StreamLeader: QueueLeader {
     let guests = Guests()
     /// Each with the offset that it gets next.
     private var readers: [(taker: Taker, next: Int64)] = []
+    private var isChangingTopic = false
 
     init(_ queue: QueueDefinition, _ log: QueueLog, _ host: AmqpHost) { (self.queue, self.log, self.host) = (queue, log, host) }
 
     var hasEnded: Bool { log.hasEnded }
+    var consumerCount: Int { readers.count }
 
     func receive(_ call: QueueCall, from guest: Guest) {
         func taker(_ id: Int64) -> Taker? { readers.first { $0.taker.guest === guest && $0.taker.terms.id == id }?.taker }
@@ -31,7 +41,11 @@ final class StreamLeader: QueueLeader {
             for terms in attachment.consumers {
                 if case .offset(let next) = terms.start { readers.append((Taker(guest, terms), next)) }
             }
-        case .append(let number, let batch, _): log.append(batch) { guest.send(.appended(number: number, $0)) }
+        case .append(let number, let batch, _):
+            log.append(batch) { [self] verdict in
+                queue.countAppend(batch, verdict, at: host.loop.now)
+                guest.send(.appended(number: number, verdict))
+            }
         case .dispose: break
         case .cancel(let id): readers.removeAll { $0.taker.guest === guest && $0.taker.terms.id == id }
         case .limit(let id, let prefetch): taker(id)?.terms.prefetch = prefetch
@@ -73,7 +87,37 @@ final class StreamLeader: QueueLeader {
 
     func markPresent(_ node: NodeId, in epoch: LeaderEpoch) {}
 
+    /// Gives the topic the retention that a policy asks for, and that of the arguments again when no policy does any more.
+    private func followPolicy() {
+        guard !isChangingTopic, let topic = host.context.view.image.topics[queue.id]?.name else { return }
+        let (own, declared) = (queue.settings, queue.declared)
+        let mark = own.ageMax == declared.ageMax && own.bytesMax == declared.bytesMax ? nil : "\(own.ageMax ?? -1) \(own.bytesMax)"
+        guard host.context.view.image.configuration(.topic, topic)[StreamLeader.policyKey] != mark else { return }
+        let values = [
+            (StreamLeader.policyKey, mark), ("retention.ms", "\(own.ageMax ?? -1)"),
+            ("retention.bytes", "\(own.bytesMax < .max ? own.bytesMax : -1)"),
+        ]
+        let request = IncrementalAlterConfigsRequest { request in
+            request.resources = [.init { ($0.resourceType, $0.resourceName) = (ConfigurationResource.Kind.topic.rawValue, topic) }]
+            request.resources[0].configs = values.map { key, value in
+                .init {
+                    ($0.name, $0.value, $0.configOperation) = (
+                        key, value, (value == nil ? ConfigurationChange.Operation.delete : .set).rawValue
+                    )
+                }
+            }
+        }
+        isChangingTopic = true
+        host.node.sendToController(request, timeout: .seconds(30), on: host.loop) { [self] _ in
+            host.after(.seconds(1)) { [self] in
+                isChangingTopic = false
+                host.leaders.markDue(queue.id)
+            }
+        }
+    }
+
     func work() {
+        followPolicy()
         guard !readers.isEmpty else { return }
         log.watch(above: log.replica.highWatermark.rawValue)
         let end = log.end
@@ -89,7 +133,9 @@ final class StreamLeader: QueueLeader {
             switch log.message(at: next) {
             case .later: return next
             case .none: break
-            case .found(let entry): host.leaders.deliver(entry, to: taker)
+            case .found(let entry):
+                queue.traffic(at: host.loop.now).delivered.add(1, at: host.loop.now)
+                host.leaders.deliver(entry, to: taker)
             }
             next += 1
         }

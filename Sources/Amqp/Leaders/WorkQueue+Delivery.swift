@@ -43,6 +43,8 @@ extension WorkQueue {
         guard store.hold(mark) else { return false }
         let former = holds.updateValue(Hold(mark: mark, node: node, consumer: taker?.terms.id ?? 0), forKey: entry.id)
         precondition(former == nil, "a message is held by one broker at a time")
+        traffic.delivered.add(1, at: host.loop.now)
+        if entry.isRedelivered { traffic.redelivered.add(1, at: host.loop.now) }
         return true
     }
 
@@ -101,6 +103,7 @@ extension WorkQueue {
     /// Gives up held messages. They are done when their dead letters are stored.
     func giveUp(_ ids: [Int64], _ reason: DeadLetter.Reason) {
         guard !ids.isEmpty else { return }
+        traffic.finished.add(ids.count, at: host.loop.now)
         guard settings.deadLetterExchange == nil else { return burials += ids.map { ($0, reason) } }
         store.finish(ids, reason)
         storeSoon(0)

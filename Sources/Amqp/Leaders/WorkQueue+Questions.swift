@@ -2,6 +2,7 @@
 
 import Basics
 import Bytes
+import Environment
 import Records
 
 extension WorkQueue {
@@ -114,6 +115,7 @@ extension WorkQueue {
         store.append(batch) { [self] verdict in
             appending = (appending.count - weighing.count, appending.bytes - weighing.bytes)
             if case .stored = verdict, queue.home != nil { lastBatches[guest.node] = number }
+            queue.countAppend(batch, verdict, at: host.loop.now)
             guest.send(.appended(number: number, verdict))
             host.leaders.markDue(queue.id)
         }

@@ -66,6 +66,8 @@ final class WorkQueue: QueueLeader {
     }
 
     var settings: QueueSettings { queue.settings }
+    var consumerCount: Int { takers.count }
+    var traffic: QueueTraffic { queue.traffic(at: host.loop.now) }
     var hasEnded: Bool { store.hasEnded }
 
     /// Runs `action` after `delay`, and then `work`.
@@ -190,6 +192,10 @@ final class WorkQueue: QueueLeader {
         case .requeued, .unsent: takeBack(marks, wereSent: disposition == .requeued)
         }
         if disposition.mustBeStored { guest.disposedCount += ids.count }
+        if disposition == .done {
+            traffic.acknowledged.add(marks.count, at: host.loop.now)
+            traffic.finished.add(marks.count, at: host.loop.now)
+        }
         storeSoon(ids.count)
     }
 

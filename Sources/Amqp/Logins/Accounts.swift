@@ -1,5 +1,6 @@
 // Who may log in by AMQP, and in which virtual hosts. The users are those of the cluster: by SCRAM's stored keys, by the passwords of the
-// listeners with PLAIN, or by a certificate. Beside them there is one default user, `guest` unless another is named.
+// listeners with PLAIN, or by a certificate. Beside them there are users of AMQP alone, which are definitions, and one default user, `guest`
+// unless another is named.
 //
 // Any thread may call.
 
@@ -56,7 +57,10 @@ struct Accounts: Sendable {
             guard let stored = image.scramCredential(mechanism.rawValue, name) else { continue }
             return .slow(user) { Accounts.matches(password, stored, mechanism) }
         }
-        let listed = configuration.saslListeners.compactMap { configuration.login($0, "PLAIN")?.users[name] }
+        let listed = listedUsers.compactMap { $0[name] }
+        if listed.isEmpty, let hash = definition(of: user)?["password_hash"]?.string {
+            return SaltedPassword(base64: hash)?.matches(password) ?? false ? .accepted(user) : .refused(Accounts.wrongPassword)
+        }
         let own = name == defaultUser && listed.isEmpty ? [configuration["martlet.amqp.default.password"] ?? ""] : []
         guard (listed + own).contains(where: { areEqual(Array($0.utf8), password) }) else {
             return .refused(Accounts.wrongPassword)
@@ -74,6 +78,31 @@ struct Accounts: Sendable {
             let given = try? ScramCredential(mechanism, saltedPassword: salted, salt: salt, iterations: iterations)
         else { return false }
         return areEqual(given.storedKey, stored.storedKey.array)
+    }
+
+    /// The passwords of each listener with PLAIN.
+    private var listedUsers: [[String: String]] {
+        configuration.saslListeners.compactMap { configuration.login($0, "PLAIN")?.users }
+    }
+
+    private func definition(of user: Name) -> FieldTable? {
+        replicas.image.amqpDefinition(DefinitionKey(.user, "", user).text).flatMap { FieldTable(text: $0) }
+    }
+
+    /// The users that log in without a definition.
+    var otherUsers: Set<Name> {
+        let names = replicas.image.scramCredentials.map(\.name) + listedUsers.flatMap(\.keys) + [defaultUser]
+        return Set(names.filter { !$0.isEmpty }.map { Name(cutting: $0) })
+    }
+
+    func hasClusterPassword(_ user: Name) -> Bool {
+        ScramMechanism.allCases.contains { replicas.image.scramCredential($0.rawValue, user.description) != nil }
+            || listedUsers.contains { $0[user.description] != nil }
+    }
+
+    /// What a user may do in the management API. A trusted one is an administrator until it is given tags.
+    func tags(of user: Name) -> [String] {
+        definition(of: user)?["tags"]?.items.compactMap(\.string) ?? (isTrusted(user) ? [ApiUser.Role.administrator.rawValue] : [])
     }
 
     /// Whether a user may do everything where it has no rights of its own: a super user, and without an authorizer the default user.

@@ -26,7 +26,9 @@ struct Handshake {
 
     private var awaited = Awaited.login
     private let accounts: Accounts
-    private var mechanism: Name = ""
+    private(set) var mechanism: Name = ""
+    /// What is kept of those that the client has sent.
+    private(set) var properties: FieldTable = [:]
     private(set) var terms = ClientTerms(frameMax: Handshake.frameMin)
     private(set) var heartbeat = Duration.zero
     private(set) var software: ClientSoftware?
@@ -89,6 +91,7 @@ struct Handshake {
         }
         (terms.takesCancels, terms.takesBlocks) = (has("consumer_cancel_notify"), has("connection.blocked"))
         takesErrors = has("authentication_failure_close")
+        self.properties = properties.summary + ["capabilities": .table(properties["capabilities"]?.table?.summary ?? [:])]
         let said = (["connection_name", "product", "version"] as [Name]).map { properties[$0]?.name?.description ?? "" }
         software = ClientSoftware(clientId: said[0], name: said[1], version: said[2])
     }
@@ -96,6 +99,7 @@ struct Handshake {
     /// Returns the response to a good login.
     mutating func logIn(_ user: Name) -> ByteSlice {
         (terms.user, terms.isTrusted, awaited, takesErrors) = (user, accounts.isTrusted(user), .limits, false)
+        terms.isImpersonator = accounts.tags(of: user).contains("impersonator")
         return Frame.method(MethodId(10, 30), on: 0) {
             $0.writeInteger(Handshake.offer.channels)
             $0.writeInteger(Handshake.offer.frame)

@@ -25,6 +25,11 @@ struct MailReader {
     fileprivate mutating func disposition() throws -> Disposition { try Disposition(rawValue: number()).given() }
     fileprivate mutating func message() throws -> Message { try Message(envelope: bytes(), body: bytes()).given() }
 
+    private mutating func table() throws -> FieldTable {
+        var fields = FieldReader(try bytes())
+        return try fields.table()
+    }
+
     /// Each element takes a byte at least, so that the mail bounds the memory.
     fileprivate mutating func list<Element>(_ element: (inout MailReader) throws -> Element) throws -> [Element] {
         var elements: [Element] = []
@@ -42,6 +47,8 @@ struct MailReader {
         case 5: try .reply(host: Name(bytes()), address: Name(bytes()), message())
         case 6: try .catchUp(Offset(id()))
         case 7: try .caughtUp(Offset(id()))
+        case 8: try .survey(number: number(), table())
+        case 9: try .report(number: number(), table())
         default: throw UnreadableMail()
         }
     }
@@ -144,6 +151,13 @@ extension ByteWriter {
         put(number)
     }
 
+    private mutating func put(_ tag: Int64, _ number: Int64, _ table: FieldTable) {
+        var inner = ByteWriter(capacity: 256)
+        inner.write(table: table)
+        put(tag, number)
+        put(bytes: inner.finishSlice())
+    }
+
     mutating func put(_ letter: Letter) {
         switch letter {
         case .call(let queue, let term, let call):
@@ -160,6 +174,8 @@ extension ByteWriter {
             put(bytes: ByteSlice(host.bytes), ByteSlice(address.bytes), message.envelope, message.body)
         case .catchUp(let offset): put(6, offset.rawValue)
         case .caughtUp(let offset): put(7, offset.rawValue)
+        case .survey(let number, let table): put(8, number, table)
+        case .report(let number, let table): put(9, number, table)
         }
     }
 

@@ -18,6 +18,9 @@ enum Letter {
     /// Asks for `caughtUp` when the receiver has the definitions below an offset of the metadata log.
     case catchUp(Offset)
     case caughtUp(Offset)
+    /// For the management API (`Surveys`).
+    case survey(number: Int64, FieldTable)
+    case report(number: Int64, FieldTable)
 }
 
 /// What becomes of a message that a channel has held.

@@ -20,7 +20,7 @@ struct Binding: Hashable {
 }
 
 final class Exchange {
-    enum Kind: String {
+    enum Kind: String, CaseIterable {
         case direct, fanout, topic, headers
         case consistentHash = "x-consistent-hash"
     }

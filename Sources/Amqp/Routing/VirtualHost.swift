@@ -15,7 +15,12 @@ final class VirtualHost {
     /// The bindings of each destination, which end with it.
     var incoming: [Destination: Set<Binding>] = [:]
     var policies: [Name: Policy] = [:]
+    var operatorPolicies: [Name: Policy] = [:]
     var rights: [Name: Rights] = [:]
+    /// For the routing keys of topic exchanges, by user and exchange. Without an entry all keys are allowed.
+    var topicRights: [[Name]: Rights] = [:]
+    /// The `x-queue-type` of queues that are declared without one; nil for `classic`.
+    var usualType: FieldValue?
     /// Rises with each change of the rights.
     var rightsRevision = 0
     /// The channels of this broker that wait for direct replies, by their addresses.
@@ -48,21 +53,45 @@ final class VirtualHost {
 
     // MARK: Policies
 
-    private func policy(for name: Name, _ kind: QueueSettings.Kind?) -> FieldTable? {
+    private static func best(_ policies: [Name: Policy], _ name: Name, _ kind: QueueSettings.Kind?) -> (
+        name: Name, definition: FieldTable
+    )? {
         let matching = policies.filter { $0.value.applies(to: name, kind) }
-        return matching.max { ($0.value.priority, $1.key.description) < ($1.value.priority, $0.key.description) }?.value.definition
+        return matching.max { ($0.value.priority, $1.key.description) < ($1.value.priority, $0.key.description) }.map {
+            ($0.key, $0.value.definition)
+        }
+    }
+
+    /// `kind` is nil for an exchange.
+    func policy(for name: Name, _ kind: QueueSettings.Kind?) -> (name: Name, definition: FieldTable)? {
+        VirtualHost.best(policies, name, kind)
+    }
+
+    func operatorPolicy(for queue: QueueDefinition) -> (name: Name, definition: FieldTable)? {
+        VirtualHost.best(operatorPolicies, queue.name, queue.declared.kind)
     }
 
     func applyPolicy(to queue: QueueDefinition) {
         queue.settings = queue.declared
-        if let found = policy(for: queue.name, queue.declared.kind) {
-            queue.settings.apply(policy: found, arguments: queue.declaration.arguments)
-        }
+        guard !policies.isEmpty || !operatorPolicies.isEmpty else { return }
+        let joined = Policy.joined(
+            policy(for: queue.name, queue.declared.kind)?.definition ?? [:], operatorPolicy(for: queue)?.definition ?? [:])
+        queue.settings.apply(policy: joined, arguments: queue.declaration.arguments)
+    }
+
+    /// Gives a new queue the usual type if it can have that, and one that exists its own.
+    func withUsualType(_ given: QueueDeclaration) -> QueueDeclaration {
+        guard let usualType, given.arguments["x-queue-type"] == nil, given.isDurable, !given.isExclusive, !given.isAutoDelete,
+            !given.name.isEmpty
+        else { return given }
+        var declaration = given
+        declaration.arguments["x-queue-type"] = queues[given.name].map { .text($0.declared.kind.rawValue) } ?? usualType
+        return declaration
     }
 
     func applyPolicy(to exchange: Exchange) {
         let key: Name = "alternate-exchange"
-        exchange.alternate = (exchange.declaration.arguments[key] ?? policy(for: exchange.name, nil)?[key])?.name
+        exchange.alternate = (exchange.declaration.arguments[key] ?? policy(for: exchange.name, nil)?.definition[key])?.name
     }
 
     // MARK: Routing

@@ -98,6 +98,8 @@ package struct ClientMethod: Sendable {
     /// False if the client has set no-wait.
     private(set) var wantsResponse = true
 
+    init(_ id: MethodId, _ kind: Kind) { (self.id, self.kind) = (id, kind) }
+
     /// Reads the payload of a method frame.
     package init(_ payload: ByteSlice) throws(AmqpError) {
         var reader = FieldReader(payload)

@@ -86,7 +86,7 @@ void martlet_tls_renew_key(martlet_tls_session *session);
 
 // MARK: Digests of passwords
 
-/// `bits` is 256 or 512, for SHA-256 and SHA-512. `digest` has room for as many.
+/// `bits` is 256 or 512, for SHA-256 and SHA-512, or 128 for MD5. `digest` has room for as many.
 int martlet_digest(int bits, const void *bytes, size_t count, uint8_t *digest);
 int martlet_hmac(int bits, const void *key, size_t key_size, const void *bytes, size_t count, uint8_t *digest);
 /// PBKDF2 with HMAC.

@@ -25,8 +25,8 @@ package enum ConfigResource: Hashable, Sendable {
     case rejections(NodeId)
     /// Which metrics clients shall push, by the name of the subscription.
     case subscription(String)
-    /// The definitions of AMQP in a cluster of Martlet.
-    case amqp
+    /// A request of the management API of AMQP, by its method and target.
+    case amqp(String)
 
     var type: Int8 {
         switch self {
@@ -46,9 +46,9 @@ package enum ConfigResource: Hashable, Sendable {
 
     package var name: String {
         switch self {
-        case .topic(let name), .group(let name), .shareRecords(let name, _), .clientMetrics(let name, _), .subscription(let name):
+        case .topic(let name), .group(let name), .shareRecords(let name, _), .clientMetrics(let name, _), .subscription(let name),
+            .amqp(let name):
             name
-        case .amqp: ""
         case .broker(let id): id.map { "\($0)" } ?? ""
         case .metrics(let id), .connections(let id), .events(let id), .rejections(let id): "\(id)"
         }

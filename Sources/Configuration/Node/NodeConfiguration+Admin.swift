@@ -11,24 +11,22 @@ extension NodeConfiguration {
 
     package static let consoleKey = "martlet.console"
 
-    /// Why the admin listener must not serve the console at its address; nil if it may. The caller checks for `off`.
-    package var consoleRejection: String? {
-        switch self[NodeConfiguration.consoleKey] {
-        case "all": return nil
-        default:
-            guard let listener = adminListener, !listener.isLocal else { return nil }
-            let address = listener.host.isEmpty ? "0.0.0.0" : listener.host
-            return "The admin listener has the address \(address), which other machines may reach."
-                + " Set \(NodeConfiguration.consoleKey)=all if they shall have the console, too, and let a proxy give them"
-                + " HTTPS: this listener does not encrypt passwords."
-        }
+    /// Why the console must not be served at `listener`; nil if it may. The caller checks for `off`.
+    package func consoleRejection(at listener: Listener) -> String? {
+        guard self[NodeConfiguration.consoleKey] != "all", !listener.isLocal else { return nil }
+        let address = listener.host.isEmpty ? "0.0.0.0" : listener.host
+        return "This listener has the address \(address), which other machines may reach."
+            + " Set \(NodeConfiguration.consoleKey)=all if they shall have the console, too, and let a proxy give them"
+            + " HTTPS: this listener does not encrypt passwords."
     }
 
-    func checkAdminListener() -> ConfigurationProblem? {
-        let text = self[NodeConfiguration.adminListenerKey] ?? ""
-        guard !text.isEmpty, adminListener?.name != "HTTP" else { return nil }
-        return ConfigurationProblem(
-            key: NodeConfiguration.adminListenerKey,
-            reason: "'\(text)' is not http://HOST:PORT, such as http://127.0.0.1:9644; an empty value turns the listener off")
+    func checkHttpListeners() -> [ConfigurationProblem] {
+        [(NodeConfiguration.adminListenerKey, 9644), (NodeConfiguration.managementListenerKey, 15672)].compactMap { key, port in
+            guard let text = self[key], !text.isEmpty, Listener(text)?.name != "HTTP" else { return nil }
+            return ConfigurationProblem(
+                key: key,
+                reason: "'\(text)' is not http://HOST:PORT, such as http://127.0.0.1:\(port); an empty value turns the listener off"
+            )
+        }
     }
 }

@@ -10,10 +10,21 @@ extension NodeConfiguration {
     package var amqpListeners: [Listener] { isBroker ? list(NodeConfiguration.amqpListenersKey).compactMap(Listener.init) : [] }
 
     /// Whether somebody has asked for them. Else the node starts without one whose port is taken.
-    package var needsAmqpListeners: Bool {
-        let key = NodeConfiguration.amqpListenersKey
-        // The container images have this variable, whether their users want AMQP or not.
-        return origin(of: key) != .defaultValue && !(origin(of: key) == .environment && self[key] == "AMQP://:5672")
+    package var needsAmqpListeners: Bool { isAskedFor(NodeConfiguration.amqpListenersKey, inImages: "AMQP://:5672") }
+
+    package static let managementListenerKey = "martlet.management.listener"
+
+    /// Where the node serves the management API; nil if it does not.
+    package var managementListener: Listener? {
+        guard isBroker, needsManagementListener || !amqpListeners.isEmpty else { return nil }
+        return self[NodeConfiguration.managementListenerKey].flatMap(Listener.init)
+    }
+
+    package var needsManagementListener: Bool { isAskedFor(NodeConfiguration.managementListenerKey, inImages: "http://:15672") }
+
+    /// The container images have variables for AMQP, whether their users want it or not.
+    private func isAskedFor(_ key: String, inImages value: String) -> Bool {
+        origin(of: key) != .defaultValue && !(origin(of: key) == .environment && self[key] == value)
     }
 
     func checkAmqpListeners() -> ConfigurationProblem? {

@@ -68,7 +68,7 @@ package struct NodeConfiguration: Sendable {
                 if isForStart { problems += startProblems }
             }
         }
-        problems += [checkAdminListener(), checkAmqpListeners()].compactMap(\.self)
+        problems += checkHttpListeners() + [checkAmqpListeners()].compactMap(\.self)
         if !problems.contains(where: { $0.key.hasPrefix("group.") }), let problem = problem(withTimesOf: [:]) {
             problems.append(problem)
         }

@@ -91,7 +91,7 @@ package final class FolderHealth: Sendable {
         }
     }
 
-    private var limits: SpaceLimits {
+    package var limits: SpaceLimits {
         SpaceLimits(
             total: 0, reserve: reserve.load(ordering: .relaxed), throttle: throttle.load(ordering: .relaxed))
     }

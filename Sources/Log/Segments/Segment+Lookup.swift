@@ -107,6 +107,9 @@ extension Segment {
         }
     }
 
+    /// The next read maps the file again.
+    func unmap() { _ = state.withLock { $0.window.take() } }
+
     /// Whether all of the range is in memory. False if the file is closed.
     func isResident(_ range: Range<Int>) -> Bool {
         guard !range.isEmpty else { return true }

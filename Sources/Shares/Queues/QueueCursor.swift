@@ -6,6 +6,7 @@
 package import Basics
 package import Bytes
 import Log
+package import Monitoring
 package import Replication
 import WireProtocol
 
@@ -15,6 +16,8 @@ package protocol QueueProtocol: AnyObject {
     func updateView()
     /// Takes what another broker has sent, and returns the receipt.
     func receive(mail: ByteSlice) -> ByteSlice
+    /// Nil while it has had nothing to do.
+    var sample: AmqpSample? { get }
     /// The node stops.
     func close()
 }
@@ -105,5 +108,21 @@ package final class QueueCursor {
     package func close() {
         partition.cursor = nil
         partition.group.remove(partition)
+    }
+}
+
+extension LocalShareGroups {
+    /// The messages of a queue that this node leads, and the members of its share group. Until its window is loaded, all records of the
+    /// log count as ready.
+    package func length(ofQueue replica: Partition) -> (ready: Int, held: Int, members: Int) {
+        kept.loadAtOnce(ofQueue: replica.id.topic)
+        let group = groups[replica.id.topic]
+        let members = group?.sessions.count ?? 0
+        guard let partition = group?.partitions.values.first(where: { $0.replica === replica }), partition.isActive else {
+            return (Int(max(0, replica.highWatermark - replica.log.startOffset)), 0, members)
+        }
+        return (
+            Int(max(0, partition.readableEnd.rawValue - partition.window.passedOffset)), partition.window.counts.acquired, members
+        )
     }
 }

@@ -1,0 +1,74 @@
+// RabbitMQ's management API by HTTP: the login of a request, and the headers of its response. `Amqp/Management` has the rest.
+
+import Amqp
+import Basics
+import Bytes
+import Environment
+import Http
+
+enum ManagementDoor {
+    private static let prefix = "/api/"
+    /// Slows down who guesses passwords.
+    private static let rejectionDelay = Duration.milliseconds(200)
+
+    /// An import of many queues takes minutes.
+    static var limits: HttpLimits {
+        var limits = HttpLimits()
+        (limits.bodyBytesMax, limits.responseTimeout) = (4 << 20, .seconds(600))
+        return limits
+    }
+
+    static func serves(_ path: String) -> Bool { path.hasPrefix(prefix) }
+
+    /// `namesThisNode`: by its Host header. A page of another site can reach the loopback address, but not under that name.
+    static func handle(_ exchange: HttpExchange, _ server: AmqpServer?, namesThisNode: Bool) {
+        let request = exchange.request
+        guard let server else {
+            return exchange.respond(response(ManagementProblem.unavailable("the node starts: try again").response))
+        }
+        // A browser sends a login that it remembers with the forms of any site.
+        guard request.method == .get || request.method == .head || isFromHere(request.headers) else {
+            return exchange.respond(response(ManagementProblem.refused("another web site has sent this request").response))
+        }
+        guard let (user, password) = credentials(request.headers["authorization"]) else { return exchange.respond(rejection) }
+        let method = request.method == .head ? "GET" : "\(request.method)".uppercased()
+        var call = ManagementRequest(
+            method: method, target: "\(request.path.dropFirst(prefix.count))?\(request.query)", body: request.body)
+        call.reason = request.headers["x-reason"]
+        let (waiting, isLocal) = (
+            Confined(exchange, to: exchange.server), namesThisNode && HostAddress(request.peer)?.isLoopback ?? false
+        )
+        server.logIn(user, password, isLocal: isLocal) { [call] caller in
+            guard let caller else { return waiting.confinement.post { waiting.value.respond(after: rejectionDelay) { rejection } } }
+            server.manage(call, by: caller) { result in
+                let made = response(result)
+                waiting.confinement.post { waiting.value.respond(made) }
+            }
+        }
+    }
+
+    private static func isFromHere(_ headers: [String: String]) -> Bool {
+        if let site = headers["sec-fetch-site"] { return site == "same-origin" || site == "none" }
+        return headers["origin"].map { $0.hasSuffix("://\(headers["host"] ?? "")") } ?? true
+    }
+
+    private static func credentials(_ header: String?) -> (user: [UInt8], password: [UInt8])? {
+        guard let words = header?.split(separator: " "), words.count == 2, words[0].lowercased() == "basic",
+            let pair = Base64.decode(Array(words[1].utf8)), let colon = pair.firstIndex(of: UInt8(ascii: ":"))
+        else { return nil }
+        return (Array(pair[..<colon]), Array(pair[(colon + 1)...]))
+    }
+
+    private static var rejection: HttpResponse {
+        var made = response(ManagementProblem.refused("Not_Authorized").response)
+        made.headers.append(("WWW-Authenticate", "Basic realm=\"Martlet\""))
+        return made
+    }
+
+    private static func response(_ result: ManagementResponse) -> HttpResponse {
+        let headers = [("Content-Type", "application/json"), ("Cache-Control", "no-store"), ("X-Content-Type-Options", "nosniff")]
+        return HttpResponse(
+            status: result.status, headers: headers + (result.location.map { [("Location", $0)] } ?? []),
+            body: ByteSlice(result.body))
+    }
+}

@@ -1,0 +1,60 @@
+// The management API of AMQP for commands and the console, as a resource that only Martlet has (Docs/decisions/0006). Its name is the method
+// and the target of a request. The text of the response is the status, a blank, and the body.
+
+import Access
+import Amqp
+import Authorization
+import Basics
+import Bytes
+import Configuration
+import Environment
+import Metadata
+import Serving
+import WireProtocol
+
+enum AmqpManagement {
+    /// For GET. The caller has checked for DESCRIBE_CONFIGS on the cluster.
+    static func explain(_ names: [String], _ call: Call, _ completion: @escaping ([String: Explanations.Result]) -> Void) {
+        // One answer only: a request may name many resources.
+        guard let name = names.first, name.hasPrefix("GET ") else { return completion([:]) }
+        serve(name, body: "", mayChange: call.access?.allows(.alterConfigs, .cluster, isListing: true) ?? true, call) {
+            completion([name: Explanations.result(DescribeConfigsRequest.amqpType, name, [("response", $0)])])
+        }
+    }
+
+    /// Returns false if the request is about something else. No client writes definitions as the metadata have them.
+    static func change(_ request: IncrementalAlterConfigsRequest, _ call: Call) -> Bool {
+        guard call.context.origin.kind == .broker, request.resources.count == 1, !request.validateOnly,
+            case let resource = request.resources[0], resource.resourceType == DescribeConfigsRequest.amqpType
+        else { return false }
+        guard call.access?.allows(.alterConfigs, .cluster) ?? true else {
+            call.answer(request.errorResponse(.clusterAuthorizationFailed))
+            return true
+        }
+        serve(resource.resourceName, body: resource.configs.first?.value ?? "", mayChange: true, call) { text in
+            var response = request.errorResponse(.none)
+            response.responses[0].errorMessage = text
+            call.answer(response)
+        }
+        return true
+    }
+
+    private static func serve(_ line: String, body: String, mayChange: Bool, _ call: Call, then: @escaping (String) -> Void) {
+        guard call.shard.node.configuration.isBroker else {
+            return then(text(ManagementProblem.unavailable("this node is no broker").response))
+        }
+        let method = String(line.prefix { $0 != " " })
+        let request = ManagementRequest(
+            method: method, target: String(line.dropFirst(method.count + 1)), body: ByteSlice(Array(body.utf8)))
+        let answering = Confined(then, to: call.loop)
+        AmqpServer(call.shard.replicas, queues: call.shard.server.queueGroups).manage(request, by: ApiUser(mayChange: mayChange)) {
+            response in
+            let text = text(response)
+            answering.confinement.post { answering.value(text) }
+        }
+    }
+
+    private static func text(_ response: ManagementResponse) -> String {
+        "\(response.status) " + String(decoding: response.body, as: UTF8.self)
+    }
+}

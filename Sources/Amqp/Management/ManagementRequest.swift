@@ -1,0 +1,90 @@
+// A request of RabbitMQ's management API, whether it has come by HTTP or through a connection of Kafka's protocol.
+
+package import Bytes
+
+package struct ManagementRequest: Sendable {
+    /// In capitals.
+    let method: String
+    /// What follows `/api`.
+    let path: [[UInt8]]
+    let query: [String: String]
+    let body: ByteSlice
+    /// What a client shall learn of the end of its connection.
+    package var reason: String?
+
+    /// `target` is the path behind `/api/` and the query, as an address has them.
+    package init(method: String, target: String, body: ByteSlice) {
+        let halves = target.utf8.split(separator: UInt8(ascii: "?"), maxSplits: 1, omittingEmptySubsequences: false)
+        var parts = halves[0].split(separator: UInt8(ascii: "/"), maxSplits: 16, omittingEmptySubsequences: false)
+        if parts.last?.isEmpty ?? false { parts.removeLast() }
+        let pairs = (halves.dropFirst().first?.split(separator: UInt8(ascii: "&"), maxSplits: 64) ?? []).map { pair in
+            let sides = pair.split(separator: UInt8(ascii: "="), maxSplits: 1, omittingEmptySubsequences: false).map { side in
+                String(decoding: DefinitionKey.unescaped(Substring(side).replacing("+", with: " ").utf8), as: UTF8.self)
+            }
+            return (sides[0], sides.count > 1 ? sides[1] : "")
+        }
+        (self.method, path, self.body) = (method, parts.map(DefinitionKey.unescaped), body)
+        query = Dictionary(pairs) { first, _ in first }
+    }
+}
+
+package struct ManagementResponse: Sendable {
+    package var status: Int
+    /// JSON, or nothing.
+    package var body: [UInt8] = []
+    /// Where a new binding is.
+    package var location: String?
+}
+
+/// Why a request is not done, with RabbitMQ's status and words.
+package struct ManagementProblem: Error {
+    private var status: Int
+    private var error: String
+    var reason: String
+
+    static func invalid(_ reason: String) -> Self { Self(status: 400, error: "bad_request", reason: reason) }
+    static func missing(_ reason: String) -> Self { Self(status: 404, error: "Object Not Found", reason: reason) }
+    static func wrongMethod(_ reason: String) -> Self { Self(status: 405, error: "method_not_allowed", reason: reason) }
+    package static func refused(_ reason: String) -> Self { Self(status: 401, error: "not_authorized", reason: reason) }
+    package static func unavailable(_ reason: String) -> Self { Self(status: 503, error: "service_unavailable", reason: reason) }
+
+    static func of(_ error: any Error) -> Self {
+        guard let error = error as? AmqpError else { return error as? Self ?? .invalid("\(error)") }
+        switch error.code {
+        case .notFound: return .missing(error.explanation)
+        case .accessRefused, .notAllowed: return .refused(error.explanation)
+        case .resourceError, .connectionForced: return .unavailable(error.explanation)
+        default: return .invalid(error.explanation)
+        }
+    }
+
+    /// Programs compare the reason of a 404, so that the text for people is its detail.
+    package var response: ManagementResponse {
+        let texts = [("error", error)] + (status == 404 ? [("reason", "Not Found"), ("detail", reason)] : [("reason", reason)])
+        return ManagementResponse(status: status, body: Array(Json.object(texts.map { ($0, .string($1)) }).text.utf8))
+    }
+}
+
+/// Who asks.
+package struct ApiUser: Sendable {
+    /// What the tags of RabbitMQ allow. Each role may do what `management` may, and an administrator all.
+    enum Role: String, CaseIterable {
+        case management, policymaker, monitoring, administrator
+    }
+
+    /// Empty for a client of Kafka's protocol, which has all rights in all virtual hosts.
+    var name: Name = ""
+    var tags: [String]
+    var isTrusted = true
+
+    /// A client of Kafka's protocol. It reads all but the hashes of passwords.
+    package init(mayChange: Bool) { tags = [mayChange ? Role.administrator.rawValue : Role.monitoring.rawValue] }
+
+    init(_ name: Name, _ accounts: Accounts) {
+        (self.name, tags, isTrusted) = (name, accounts.tags(of: name), accounts.isTrusted(name))
+    }
+
+    func has(_ role: Role) -> Bool {
+        tags.compactMap(Role.init).contains { $0 == role || $0 == .administrator || role == .management }
+    }
+}

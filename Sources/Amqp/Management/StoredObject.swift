@@ -1,0 +1,81 @@
+// What the metadata keep of an object of RabbitMQ's JSON: its checked fields, in one order, without those that its key has.
+
+import Basics
+import Patterns
+import Security
+
+enum StoredObject {
+    static func value(_ kind: DefinitionKey.Kind, of object: FieldTable) throws -> FieldTable {
+        do {
+            switch kind {
+            case .host: return try host(object + object.object("metadata"))
+            case .user: return try ["tags": .array(object.words("tags").map { .text($0) })] + password(object)
+            case .rights, .topicRights:
+                let names: [Name] = kind == .rights ? ["configure", "write", "read"] : ["write", "read"]
+                let table = FieldTable(try names.map { FieldTable.Field(name: $0, value: .text(try object.text($0))) })
+                _ = try Rights(table)
+                return table
+            case .policy, .operatorPolicy: return try policy(object)
+            case .exchange, .queue, .binding: preconditionFailure("channels make these")
+            }
+        } catch let problem as NamePatternProblem {
+            throw ManagementProblem.invalid(problem.reason)
+        }
+    }
+
+    private static func host(_ object: FieldTable) throws -> FieldTable {
+        var table: FieldTable = [
+            "description": .text(try object.text("description", else: "")),
+            "tags": .array(try object.words("tags").map { .text($0) }),
+        ]
+        let type = try object.text("default_queue_type", else: "undefined")
+        guard !["undefined", "classic", ""].contains(type) else { return table }
+        guard QueueSettings.Kind(rawValue: type) != nil else {
+            throw ManagementProblem.invalid("default_queue_type must be classic, quorum or stream")
+        }
+        table["default_queue_type"] = .text(type)
+        return table
+    }
+
+    /// An empty hash is that of a user who logs in by certificate alone. The length of any other says its algorithm.
+    private static func password(_ object: FieldTable) throws -> FieldTable {
+        let salted: SaltedPassword?
+        if let password = object["password"]?.string, !password.isEmpty {
+            salted = SaltedPassword(.sha256, password: Array(password.utf8))
+            guard salted != nil else { throw ManagementProblem.unavailable("passwords need OpenSSL: install libssl3") }
+        } else {
+            guard object["password_hash"] ?? object["password"] ?? .void != .void else { return [:] }
+            guard case let hash = try object.text("password_hash", else: ""), !hash.isEmpty else {
+                return ["password_hash": .text("")]
+            }
+            salted = SaltedPassword(base64: hash)
+        }
+        guard let salted else {
+            throw ManagementProblem.invalid(
+                "password_hash must be Base64 of 4 bytes of salt and a digest by SHA-256, SHA-512 or MD5")
+        }
+        return [
+            "password_hash": .text(Base64.encode(salted.bytes)),
+            "hashing_algorithm": .text("rabbit_password_hashing_\(salted.algorithm)"),
+        ]
+    }
+
+    private static func policy(_ object: FieldTable) throws -> FieldTable {
+        let table: FieldTable = [
+            "pattern": .text(try object.text("pattern")), "apply-to": .text(try object.text("apply-to", else: "all")),
+            "definition": .table(try object.object("definition").sorted),
+            "priority": .long(try object.number("priority", else: 0, in: Int(Int32.min)...Int(Int32.max))),
+        ]
+        _ = try Policy(table)
+        if let text = Policy.problem(with: table) { throw ManagementProblem.invalid(text) }
+        return table
+    }
+}
+
+extension SaltedPassword {
+    init?(base64 text: String) {
+        let bytes = Base64.decode(Array(text.utf8)) ?? []
+        guard let found = Algorithm.allCases.lazy.compactMap({ SaltedPassword($0, bytes: bytes) }).first else { return nil }
+        self = found
+    }
+}

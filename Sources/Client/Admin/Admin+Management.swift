@@ -1,0 +1,95 @@
+// RabbitMQ's management API through a connection of Kafka's protocol, so that commands and the console need no other address or login
+// (Docs/decisions/0006). Reading needs DESCRIBE_CONFIGS on the cluster, and all else ALTER_CONFIGS.
+
+package import Bytes
+import WireProtocol
+
+/// A request of the management API.
+package struct ManagementCall: Sendable {
+    package enum Method: String, Sendable {
+        case get = "GET", put = "PUT", post = "POST", delete = "DELETE"
+    }
+
+    private let method: Method
+    private let target: String
+    private let body: String
+
+    /// `path` is what follows `/api`, in its parts.
+    package init(_ method: Method, _ path: [String], query: [(name: String, value: String)] = [], body: Json? = nil) {
+        let pairs = query.map { "\($0.name)=\(ManagementCall.encoded($0.value))" }.joined(separator: "&")
+        target = path.map(ManagementCall.encoded).joined(separator: "/") + (pairs.isEmpty ? "" : "?" + pairs)
+        (self.method, self.body) = (method, body?.text ?? "")
+    }
+
+    private static func encoded(_ text: String) -> String {
+        text.utf8.map { byte in
+            let character = Character(Unicode.Scalar(byte))
+            let isPlain = character.isASCII && (character.isLetter || character.isNumber || "-._~".contains(character))
+            return isPlain ? String(character) : (byte < 16 ? "%0" : "%") + String(byte, radix: 16, uppercase: true)
+        }.joined()
+    }
+
+    /// `completion` gets the status and, after a blank, the body.
+    fileprivate func send(by admin: Admin, completion: @escaping (Result<String, ClientError>) -> Void) {
+        let resource = ConfigResource.amqp("\(method.rawValue) \(target)")
+        guard method != .get else {
+            return admin.describeConfigs(resource) { completion($0.map { $0.first?.value ?? "" }) }
+        }
+        let request = IncrementalAlterConfigsRequest {
+            $0.resources = [
+                .init {
+                    ($0.resourceType, $0.resourceName, $0.configs) = (resource.type, resource.name, [.init { $0.value = body }])
+                }
+            ]
+        }
+        // A POST must not be done twice. So the metadata find a broker that answers, first.
+        admin.client.refreshMetadata(topics: [], deadline: admin.deadline) { [method] metadata in
+            if case .failure(let error) = metadata { return completion(.failure(error)) }
+            admin.client.request(request, to: .any, deadline: admin.deadline, isRepeatable: method != .post) { result in
+                completion(
+                    result.flatMap { response in
+                        let item = response.responses.first
+                        return Admin.outcome(item?.errorCode ?? .unknownServerError, resource.title, item?.errorMessage)
+                            .map { item?.errorMessage ?? "" }
+                    })
+            }
+        }
+    }
+}
+
+extension WaitingClient {
+    /// Returns the body of the response; `.null` if it has none. A status from 400 on is thrown as `.refused`, with its reason: 404 as
+    /// `resourceNotFound`.
+    package func manage(_ call: ManagementCall) throws(ClientError) -> JsonValue {
+        let reply: String = try ask { call.send(by: $0, completion: $1) }
+        guard let status = Int(reply.prefix(3)) else {
+            throw .refused(
+                .unsupportedVersion, "the broker has no management API: it runs Apache Kafka or an older release of Martlet")
+        }
+        let body = (try? JsonReader.read(ByteSlice(Array(reply.utf8.dropFirst(4))))) ?? .null
+        guard status >= 400 else { return body }
+        let code: ErrorCode =
+            status == 404
+            ? .resourceNotFound : status == 401 ? .clusterAuthorizationFailed : status == 503 ? .requestTimedOut : .invalidRequest
+        throw .refused(code, body["detail"]?.text ?? body["reason"]?.text ?? "status \(status)")
+    }
+}
+
+extension JsonValue {
+    /// The elements of an array; none for other values.
+    package var items: [JsonValue] { if case .array(let items) = self { items } else { [] } }
+}
+
+extension Json {
+    package init(_ value: JsonValue) {
+        self =
+            switch value {
+            case .null: .null
+            case .bool(let value): .bool(value)
+            case .number(let text): .number(text)
+            case .string(let bytes): .string(String(decoding: bytes, as: UTF8.self))
+            case .array(let values): .array(values.map(Json.init))
+            case .object(let fields): .object(fields.map { ($0.name, Json($0.value)) })
+            }
+    }
+}

@@ -1,0 +1,78 @@
+// What a broker tells the metrics of AMQP: what its clients have done, and the queues that it leads.
+
+package struct AmqpSample: Hashable, Sendable {
+    /// What is counted since the start of the node. The raw values are parts of the names of metrics.
+    package enum Event: String, CaseIterable, Sendable {
+        case received, routed, confirmed, redelivered, acknowledged
+        case receivedForConfirm = "received_confirm"
+        case dropped = "unroutable_dropped"
+        case returned = "unroutable_returned"
+        case delivered = "delivered_consume_manual_ack"
+        case deliveredAsDone = "delivered_consume_auto_ack"
+        case got = "delivered_get_manual_ack"
+        case gotAsDone = "delivered_get_auto_ack"
+        case gotNothing = "get_empty"
+        case expired = "dead_lettered_expired"
+        case overflowed = "dead_lettered_maxlen"
+        case rejected = "dead_lettered_rejected"
+        case returnedTooOften = "dead_lettered_delivery_limit"
+        case connectionOpened = "connections_opened"
+        case connectionClosed = "connections_closed"
+        case channelOpened = "channels_opened"
+        case channelClosed = "channels_closed"
+        case queueDeclared = "queues_declared"
+        case queueCreated = "queues_created"
+        case queueDeleted = "queues_deleted"
+
+        package var isOfMessages: Bool { !["connections_", "channels_", "queues_"].contains(where: rawValue.hasPrefix) }
+    }
+
+    package struct Queue: Hashable, Sendable {
+        package var host: String
+        package var name: String
+        package var ready = 0
+        package var unacknowledged = 0
+        package var consumers = 0
+        package var deadLetters = 0
+
+        package init(host: String, name: String) { (self.host, self.name) = (host, name) }
+    }
+
+    /// The upper bounds of the sizes of bodies that `sizes` counts, as RabbitMQ has them.
+    package static let sizeBounds = [100, 1000, 10_000, 100_000, 1_000_000, 10_000_000, 50_000_000, 100_000_000]
+
+    package var events: [Event: Int] = [:]
+    package var sizes = AmqpSample.sizeBounds.map { _ in 0 }
+    package var sizeSum = 0
+    package var connections = 0
+    package var blockedConnections = 0
+    package var channels = 0
+    package var consumers = 0
+    /// Channels that have published.
+    package var publishers = 0
+    package var queues: [Queue] = []
+    package var lacksMemory = false
+    package var lacksDisk = false
+
+    package init() {}
+
+    subscript(events: Event...) -> Int { events.reduce(0) { $0 + (self.events[$1] ?? 0) } }
+
+    /// Queues with series of their own. Clients name queues, so that the number has a limit.
+    private static let namedMax = 1000
+
+    /// A value for each of the longest queues, and one without a name for all others together.
+    func perQueue(_ value: (Queue) -> Int) -> [LabeledValue<Int>] {
+        let sorted = queues.sorted {
+            ($1.ready + $1.unacknowledged, $0.host, $0.name) < ($0.ready + $0.unacknowledged, $1.host, $1.name)
+        }
+        let others = sorted.dropFirst(AmqpSample.namedMax)
+        return sorted.prefix(AmqpSample.namedMax).map { LabeledValue($0.host, $0.name, value: value($0)) }
+            + (others.isEmpty ? [] : [LabeledValue("", "", value: others.reduce(0) { $0 + value($1) })])
+    }
+}
+
+extension NodeSample {
+    /// Nil on a node that has had nothing to do with AMQP.
+    var amqp: AmqpSample? { loops.lazy.compactMap(\.shares.amqp).first }
+}

@@ -1,0 +1,39 @@
+// A password as RabbitMQ keeps it: four bytes of salt, then the digest of salt and password.
+
+import Basics
+import COpenSsl
+
+package struct SaltedPassword: Sendable {
+    /// The raw values are the bits of the digest. MD5 is for users of RabbitMQ before 3.6.
+    package enum Algorithm: Int32, Sendable, CaseIterable {
+        case md5 = 128
+        case sha256 = 256
+        case sha512 = 512
+    }
+
+    private static let saltSize = 4
+
+    package let algorithm: Algorithm
+    package let bytes: [UInt8]
+
+    /// Nil unless `bytes` are as long as those of `algorithm`.
+    package init?(_ algorithm: Algorithm, bytes: [UInt8]) {
+        guard bytes.count == SaltedPassword.saltSize + Int(algorithm.rawValue) / 8 else { return nil }
+        (self.algorithm, self.bytes) = (algorithm, bytes)
+    }
+
+    /// Nil on a machine without OpenSSL.
+    package init?(_ algorithm: Algorithm, password: [UInt8], salt: [UInt8]? = nil) {
+        let salt = salt ?? secretBytes(SaltedPassword.saltSize)
+        var digest = [UInt8](repeating: 0, count: Int(algorithm.rawValue) / 8)
+        guard unsafe martlet_digest(algorithm.rawValue, salt + password, salt.count + password.count, &digest) != 0 else {
+            return nil
+        }
+        self.init(algorithm, bytes: salt + digest)
+    }
+
+    package func matches(_ password: [UInt8]) -> Bool {
+        SaltedPassword(algorithm, password: password, salt: Array(bytes.prefix(SaltedPassword.saltSize)))
+            .map { areEqual($0.bytes, bytes) } ?? false
+    }
+}
