@@ -40,8 +40,8 @@ package final class Console: Sendable {
     /// Whether the path of a request belongs to the console.
     package static func serves(_ path: String) -> Bool { path.hasPrefix(prefix) || path == "/console" || path == "/" }
 
-    /// Handles a request inside the server's thread. The Host header was checked.
-    package func handle(_ exchange: HttpExchange) {
+    /// Handles a request inside the server's thread. The Host header was checked. `closed` says why its listener has no console.
+    package func handle(_ exchange: HttpExchange, closed: ConsoleClosed?) {
         let request = exchange.request
         guard request.path.hasPrefix(Console.prefix) else {
             return exchange.respond(ConsoleResponse.redirect("console/"))
@@ -57,6 +57,7 @@ package final class Console: Sendable {
         if let rejection = ConsoleGuard.rejection(of: request) { return exchange.respond(ConsoleResponse.plain(rejection)) }
         let service: Service
         do throws(ConsoleClosed) {
+            if let closed { throw closed }
             service = try start()
         } catch {
             return exchange.respond(ConsoleResponse.closed(error))

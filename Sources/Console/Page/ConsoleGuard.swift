@@ -11,7 +11,7 @@ enum ConsoleGuard {
         case .get, .head: nil
         case .post:
             isFromHere(request.headers) ? nil : Problem("This form was sent by another web site. Nothing was changed.", status: 403)
-        case .other: Problem("Only GET, HEAD and POST.", status: 405)
+        case .put, .delete, .other: Problem("Only GET, HEAD and POST.", status: 405)
         }
     }
 

@@ -19,6 +19,7 @@ enum Overview {
             <div class="title"><h1>Overview</h1></div>
             \(health(condition, reports, shares))
             \(facts(reports, cluster))
+            \(queues(reports))
             \(unread(reports, shares))
             \(reports.hasMetrics ? charts(visit) : .none)
             \(reports.hasMetrics ? changes(visit.person) : .none)
@@ -36,6 +37,15 @@ enum Overview {
         return Layout.facts(
             [("Brokers", "\(reports.nodes.count)")] + (reports.hasMetrics ? measured : [])
                 + [("Cluster", "<span class=\"data\">\(cluster.clusterId)</span>")])
+    }
+
+    /// From the metrics: a request to the management API would start AMQP's part in a node that has no queue.
+    private static func queues(_ reports: BrokerReports) -> Html {
+        let readyMetric = "martlet_amqp_queue_ready_messages"
+        guard reports.metrics.contains(where: { $0.name == readyMetric }) else { return .none }
+        let (ready, held) = (Int(reports.sum(readyMetric)), Int(reports.sum("martlet_amqp_queue_unacked_messages")))
+        return
+            "<p>In the <a href=\"queues\">queues</a>: \(Figures.count(ready, "message")) ready, \(Figures.count(held)) unacked.</p>"
     }
 
     private static func health(_ condition: ClusterCondition, _ reports: BrokerReports, _ shares: ShareBacklogs) -> Html {

@@ -23,8 +23,8 @@ enum RecordText {
     }
 
     /// Nil if the bytes are no text. A cut may go through the last character.
-    static func text(_ bytes: ByteSlice) -> String? {
-        for cut in 0..<4 where bytes.count >= cut {
+    static func text(_ bytes: ByteSlice, isCut: Bool = true) -> String? {
+        for cut in 0..<(isCut ? 4 : 1) where bytes.count >= cut {
             guard let text = bytes.prefix(bytes.count - cut).validString else { continue }
             let isBinary = text.utf8.contains { $0 < 0x20 && $0 != 0x09 && $0 != 0x0a && $0 != 0x0d }
             return isBinary ? nil : text
@@ -36,19 +36,19 @@ enum RecordText {
         bytes.array.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined(separator: " ")
     }
 
-    /// The whole, with JSON in lines.
-    static func block(_ bytes: ByteSlice?) -> Html {
+    /// The whole, with JSON in lines. `whole` is the size of what the bytes are the beginning of.
+    static func block(_ bytes: ByteSlice?, whole: Int = 0) -> Html {
         guard let bytes else { return "<p class=\"off\">null</p>" }
         guard !bytes.isEmpty else { return "<p class=\"off\">empty</p>" }
-        let shown = bytes.prefix(shownMax)
+        let (shown, size) = (bytes.prefix(shownMax), max(whole, bytes.count))
         let rest: Html =
-            bytes.count > shownMax
-            ? "<p class=\"hint\">The first \(Figures.bytes(shownMax)) of \(Figures.bytes(bytes.count)).</p>" : .none
+            size > shownMax
+            ? "<p class=\"hint\">The first \(Figures.bytes(shownMax)) of \(Figures.bytes(size)).</p>" : .none
         let text: String
-        if bytes.count <= shownMax, (try? JsonReader.read(bytes)) != nil {
+        if size <= shownMax, (try? JsonReader.read(bytes)) != nil {
             text = JsonLayout.lines(shown)
         } else {
-            text = RecordText.text(shown) ?? dump(shown.prefix(4096))
+            text = RecordText.text(shown, isCut: size > shownMax) ?? dump(shown.prefix(4096))
         }
         return "<pre class=\"data\" tabindex=\"0\">\(text)</pre>\(rest)"
     }
