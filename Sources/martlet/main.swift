@@ -11,9 +11,8 @@ var cluster = ClusterCommand.spec
 cluster.subcommands += [TryCommand.spec, ClusterImageCommand.spec]
 // In the order of the help.
 let commands = CommandTable([
-    BrokerCommand.spec, ProduceCommand.spec, ConsumeCommand.spec, WorkCommand.spec, QueueCommand.spec, TopicCommand.spec,
-    GroupCommand.spec,
-    OffsetsCommand.spec, DeadLetterCommand.spec, AmqpCommand.spec,
+    BrokerCommand.spec, ProduceCommand.spec, ConsumeCommand.spec, WorkCommand.spec, QueueCommand.spec, ExchangeCommand.spec,
+    TopicCommand.spec, GroupCommand.spec, OffsetsCommand.spec, DeadLetterCommand.spec, AmqpCommand.spec,
     cluster, UserCommand.spec, TokenCommand.spec, AccessCommand.spec, QuotaCommand.spec, TransactionCommand.spec,
     ProfileCommand.spec, DoctorCommand.spec, BenchCommand.spec,
     ConfigCommand.spec, StorageCommand.spec, LogCommand.spec, ProtocolCommand.spec,

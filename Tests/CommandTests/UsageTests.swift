@@ -23,7 +23,8 @@ import Testing
             ["cluster"], ["cluster", "status"], ["cluster", "health"], ["cluster", "nodes"], ["cluster", "quorum"],
             ["cluster", "reassign"], ["cluster", "elect"], ["cluster", "drain"], ["cluster", "decommission"],
             ["protocol"], ["completion"], ["doctor"], ["bench", "produce"], ["bench", "consume"], ["topic", "grep"],
-            ["topic", "export"], ["topic", "import"],
+            ["topic", "export"], ["topic", "import"], ["queue", "declare"], ["queue", "bind"], ["queue", "move"],
+            ["exchange", "declare"], ["exchange", "publish"], ["amqp", "import"], ["amqp", "user", "set"], ["amqp", "close"],
         ] {
             let run = try Program.run(path + ["--help"])
             #expect(run.code == 0 && run.errors.isEmpty, "\(path)")

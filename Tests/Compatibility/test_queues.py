@@ -54,7 +54,7 @@ def test_a_queue_from_its_creation_to_its_deletion(node):
     assert martlet(node, "queue", "get", "jobs", "-n", "2").stdout == "0\n1\n"
     martlet(node, "work", "queue.jobs", "-n", "2", "--exec", "test $(cat) = 2 && exit 65 || exit 1")
     until(lambda: counts(node) == (2, 0, 1, 1))
-    assert martlet(node, "queue", "list", "--no-headers").stdout.split() == ["jobs", "2", "0", "1", "1"]
+    assert martlet(node, "queue", "list", "--no-headers").stdout.split() == ["jobs", "2", "0", "1", "1", "0", "classic", "/"]
     martlet(node, "queue", "purge", "jobs", "-y")
     until(lambda: counts(node) == (0, 0, 0, 1))
     assert "no message ready" in martlet(node, "queue", "get", "jobs").stderr

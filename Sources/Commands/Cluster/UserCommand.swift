@@ -43,8 +43,7 @@ package enum UserCommand {
         let iterations = try arguments.int("--iterations", in: ScramMechanism.iterations) ?? ScramCredential.usualIterations
         let mechanisms = try mechanisms(arguments)
         let given = try arguments.value("--password-file").map(PasswordFile.password)
-        // 18 bytes are 24 characters of base64url, which need no quotes in a shell.
-        let made = Base64.encode(secretBytes(18)).replacing("+", with: "-").replacing("/", with: "_")
+        let made = PasswordFile.newPassword()
         let passwords = try mechanisms.map { mechanism in
             let salt = secretBytes(ScramCredential.saltSize)
             return NewPassword(

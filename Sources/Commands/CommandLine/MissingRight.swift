@@ -61,6 +61,10 @@ struct MissingRight {
     ]
 
     private var operation: AccessOperation {
+        if type == .cluster, case let words = path.split(separator: " "), ["amqp", "exchange", "queue"].contains(words.first) {
+            let reads = ["list", "describe", "export", "connections", "channels", "consumers"].contains(words.last)
+            return reads ? .describeConfigs : .alterConfigs
+        }
         let found = (Self.operations[type] ?? [:]).first { $0.value.contains(path) }
         return found?.key ?? .describe
     }

@@ -21,6 +21,6 @@ enum OtherTools {
         if first.hasPrefix("kafka-") { first.removeFirst("kafka-".count) }
         if first.hasSuffix(".sh") { first.removeLast(".sh".count) }
         let plain = [first] + words.dropFirst()
-        return replacements.first { plain.starts(with: $0.words) }?.command
+        return replacements.first { plain.starts(with: $0.words) }?.command ?? RabbitTools.replacement(for: words)
     }
 }

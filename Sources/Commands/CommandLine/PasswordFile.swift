@@ -4,9 +4,13 @@ import Basics
 import Bytes
 import Environment
 import Reactor
+import Security
 
 enum PasswordFile {
     private static let limit = 64 << 10
+
+    /// 18 bytes are 24 characters of base64url, which need no quotes in a shell.
+    static func newPassword() -> String { Base64.encode(secretBytes(18)).replacing("+", with: "-").replacing("/", with: "_") }
 
     /// Returns the first line of the file at `path`; - is standard input.
     static func password(at path: String) throws -> String {

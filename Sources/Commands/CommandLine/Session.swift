@@ -60,15 +60,16 @@ final class Session: WaitingClient {
     private let notice: Confined<ConnectionNotice>?
 
     /// A session for advice is quiet and short: the user waits for the message of a failure.
-    init(_ arguments: Arguments, isForAdvice: Bool = false) throws {
+    init(_ arguments: Arguments, isForAdvice: Bool = false, usualTimeout: Duration = .seconds(10)) throws {
         let properties = try arguments.properties()
-        timeout = isForAdvice ? .seconds(2) : try arguments.duration("--timeout") ?? .seconds(10)
+        timeout = isForAdvice ? .seconds(2) : try arguments.duration("--timeout") ?? usualTimeout
         isQuiet = isForAdvice || arguments.has("-q")
         var settings = ClientSettings(bootstrap: try arguments.bootstrap(properties))
         let id = arguments.command.hasOwn("--client-id") ? nil : arguments.value("--client-id")
         settings.channel.clientId = id ?? properties["client.id"] ?? "martlet"
         settings.channel.softwareVersion = programVersion
         settings.allowsAutoCreation = properties["allow.auto.create.topics"] == "true"
+        settings.requestTimeout = max(settings.requestTimeout, usualTimeout)
         if let text = properties["request.timeout.ms"] {
             guard let milliseconds = Int64(text), milliseconds > 0 else {
                 throw UsageError(description: "request.timeout.ms '\(text)': expected milliseconds")

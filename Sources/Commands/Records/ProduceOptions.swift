@@ -56,7 +56,7 @@ extension Arguments {
         }
         if maker.keySeparator?.isEmpty == true { throw UsageError(description: "-K needs at least one byte") }
         maker.fixedKey = value("-k").map { ByteSlice($0.utf8) }
-        maker.partition = try int("-p", in: 0...Int(Int32.max)).map { Int32(clamping: $0) }
+        maker.partition = try int("--partition", in: 0...Int(Int32.max)).map { Int32(clamping: $0) }
         maker.ignoresPartition = has("--ignore-partition")
         maker.emptyIsNull = has("-Z")
         maker.isText = has("--text")

@@ -40,7 +40,7 @@ struct QueueCreation {
     ]
 
     static let spec = CommandSpec(
-        name: "create", aliases: ["declare"], summary: "Create queues.", arguments: "QUEUE…",
+        name: "create", summary: "Create queues.", arguments: "QUEUE…",
         details: """
             The queue jobs is the topic queue.jobs and the share group queue.jobs: Kafka's clients use these names, and martlet topic set
             and martlet group set change its settings. Messages stay until a worker has done them.
@@ -65,7 +65,7 @@ struct QueueCreation {
     private var topicSettings = [QueueConfiguration.queueKey: "true"]
     private var groupSettings: [String: String] = [:]
 
-    private init(_ arguments: Arguments) throws {
+    init(_ arguments: Arguments) throws {
         _ = try arguments.required(0, "QUEUE")
         self.arguments = arguments
         replicas = try arguments.int("--replication-factor", in: 1...Int(Int16.max)).map { Int16(clamping: $0) } ?? -1
@@ -81,7 +81,7 @@ struct QueueCreation {
         session = try Session(arguments)
     }
 
-    private func run() throws -> Int32 {
+    func run() throws -> Int32 {
         let listed: [ListedGroup]? = try? session.admin { $0.listGroups(completion: $1) }
         let groups = Set((listed ?? []).map(\.id))
         let topics = arguments.positional.map { $0.hasPrefix(QueueReport.prefix) ? $0 : QueueReport.prefix + $0 }

@@ -1,0 +1,102 @@
+// Sends the input of a command as messages of AMQP, one after the other: to an exchange, or to a queue by the default exchange.
+
+import Basics
+import Bytes
+import Client
+import Environment
+import Reactor
+import Records
+
+final class MessageSender {
+    /// In Base64 it must fit into a request.
+    private static let bodyMax = 5 << 20
+    private static let propertyNames = [
+        "content_type", "content_encoding", "delivery_mode", "priority", "correlation_id", "reply_to", "expiration", "message_id",
+        "timestamp", "type", "user_id", "app_id",
+    ]
+    static let propertyOption = OptionSpec(
+        "--set", value: "NAME=VALUE", "Set a property of AMQP, such as content_type, priority or expiration. May be repeated.")
+
+    let session: Session
+    private let arguments: Arguments
+    private let maker: RecordMaker
+    private let exchange: String
+    /// It replaces the keys of the input.
+    private let queue: String?
+    private var properties = ["delivery_mode": "2"]
+    private var sentCount = 0
+    private var unroutedCount = 0
+
+    init(_ arguments: Arguments, _ session: Session, exchange: String = ExchangeCommand.defaultName, queue: String? = nil) throws {
+        (self.arguments, self.session, self.exchange, self.queue) = (arguments, session, exchange, queue)
+        maker = try arguments.recordMaker()
+        for text in arguments.all("--set") {
+            let name = Arguments.key(in: text).replacing("-", with: "_")
+            guard MessageSender.propertyNames.contains(name), text.contains("=") else {
+                let names = MessageSender.propertyNames.joined(separator: ", ")
+                throw UsageError(description: "--set \(text): expected NAME=VALUE with one of \(names)")
+            }
+            properties[name] = String(text.drop { $0 != "=" }.dropFirst())
+        }
+    }
+
+    func run() throws -> Int32 {
+        let (files, lineFiles) = (arguments.positional.dropFirst(), arguments.all("--lines"))
+        do {
+            for path in files.isEmpty && lineFiles.isEmpty ? ["-"] : lineFiles { try sendLines(of: path) }
+            for path in files { try sendFile(path) }
+        } catch {
+            if sentCount > 0 { Diagnostics.print("sent \(counted(sentCount, "message")) before the error") }
+            throw error
+        }
+        guard unroutedCount == 0 else {
+            let remedy = queue == nil ? "; martlet exchange describe \(exchange.shellWord) shows its bindings" : ""
+            throw Failure("\(unroutedCount) of \(counted(sentCount, "message")) reached no queue\(remedy)")
+        }
+        if StandardStream.error.isTerminal { session.printDiagnostic("sent \(counted(sentCount, "message"))") }
+        return 0
+    }
+
+    private func sendLines(of path: String) throws {
+        let source =
+            path == "-" ? InputSource.input : .file(try Failure.reading(path) { () throws(FileError) in try InputFile(path) })
+        var blocks = LineBlocks(source, isText: maker.readsJson || maker.isText, separator: try arguments.delimiter())
+        var number = 0
+        while let lines = try blocks.next() {
+            for line in lines {
+                number += 1
+                try send(line, from: "\(path == "-" ? "the input" : path.printable), line \(number)")
+            }
+        }
+    }
+
+    private func sendFile(_ path: String) throws {
+        let content = try Failure.reading(path) { () throws(FileError) in
+            try InputFile.contents(of: path == "-" ? "/dev/stdin" : path, limit: MessageSender.bodyMax)
+        }
+        guard let content else { throw Failure("\(path.printable): a message may have 5 MiB") }
+        try send(maker.readsJson || maker.isText ? ByteSlice(try decodeText(content.array).utf8) : content, from: path.printable)
+    }
+
+    private func send(_ input: ByteSlice, from place: String) throws {
+        let made: ProducerRecord?
+        do { made = try maker.record(input) } catch { throw Failure("\(place): \(error)") }
+        guard let record = made else { return }
+        let body = record.value ?? .empty
+        guard body.count <= MessageSender.bodyMax else { throw Failure("\(place): a message may have 5 MiB") }
+        guard let key = queue ?? (record.key ?? .empty).validString else { throw Failure("\(place): a routing key must be UTF-8") }
+        let headers = record.headers.map { ($0.key, Json.optional($0.value?.string)) }
+        var table = properties.map { ($0.key, Json.string($0.value)) } + (headers.isEmpty ? [] : [("headers", .object(headers))])
+        // The header means the same as in a log.
+        if properties["expiration"] == nil, let age = record.headers.last(where: { $0.key == "martlet-ttl" })?.value?.string {
+            table.append(("expiration", .string(TimeExpression.duration(age).map { "\($0.wholeMilliseconds)" } ?? age)))
+        }
+        let fields: [(String, Json)] = [
+            ("routing_key", .string(key)), ("properties", .object(table)), ("payload", .string(Base64.encode(body.array))),
+            ("payload_encoding", .string("base64")),
+        ]
+        let response = try session.send(.post, ["exchanges", arguments.virtualHost, exchange, "publish"], fields)
+        sentCount += 1
+        if case .bool(false) = response["routed"] { unroutedCount += 1 }
+    }
+}
