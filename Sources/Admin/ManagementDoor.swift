@@ -35,9 +35,9 @@ enum ManagementDoor {
         var call = ManagementRequest(
             method: method, target: "\(request.path.dropFirst(prefix.count))?\(request.query)", body: request.body)
         call.reason = request.headers["x-reason"]
-        let (waiting, isLocal) = (
-            Confined(exchange, to: exchange.server), namesThisNode && HostAddress(request.peer)?.isLoopback ?? false
-        )
+        let isForwarded = ["forwarded", "x-forwarded-for", "x-real-ip"].contains { request.headers[$0] != nil }
+        let isLocal = namesThisNode && !isForwarded && HostAddress(request.peer)?.isLoopback ?? false
+        let waiting = Confined(exchange, to: exchange.server)
         server.logIn(user, password, isLocal: isLocal) { [call] caller in
             guard let caller else { return waiting.confinement.post { waiting.value.respond(after: rejectionDelay) { rejection } } }
             server.manage(call, by: caller) { result in

@@ -1,11 +1,12 @@
 // The management API of AMQP for commands and the console, as a resource that only Martlet has (Docs/decisions/0006). Its name is the method
-// and the target of a request. The text of the response is the status, a blank, and the body.
+// and the target of a request. The text of the response is the status, a blank, and the body. Bodies come in pieces, one for each entry.
 
 import Access
 import Amqp
 import Authorization
 import Basics
 import Bytes
+import Channel
 import Configuration
 import Environment
 import Metadata
@@ -18,7 +19,9 @@ enum AmqpManagement {
         // One answer only: a request may name many resources.
         guard let name = names.first, name.hasPrefix("GET ") else { return completion([:]) }
         serve(name, body: "", mayChange: call.access?.allows(.alterConfigs, .cluster, isListing: true) ?? true, call) {
-            completion([name: Explanations.result(DescribeConfigsRequest.amqpType, name, [("response", $0)])])
+            // Clients sort entries by their names.
+            let entries = $0.wirePieces.enumerated().map { (name: "\(1_000_000 + $0)", value: $1) }
+            completion([name: Explanations.result(DescribeConfigsRequest.amqpType, name, entries)])
         }
     }
 
@@ -31,10 +34,13 @@ enum AmqpManagement {
             call.answer(request.errorResponse(.clusterAuthorizationFailed))
             return true
         }
-        serve(resource.resourceName, body: resource.configs.first?.value ?? "", mayChange: true, call) { text in
-            var response = request.errorResponse(.none)
-            response.responses[0].errorMessage = text
-            call.answer(response)
+        serve(resource.resourceName, body: resource.configs.compactMap(\.value).joined(), mayChange: true, call) { text in
+            let pieces = text.wirePieces.map { piece in
+                IncrementalAlterConfigsResponse.AlterConfigsResourceResponse {
+                    ($0.resourceType, $0.errorMessage) = (resource.resourceType, piece)
+                }
+            }
+            call.answer(IncrementalAlterConfigsResponse { $0.responses = pieces })
         }
         return true
     }

@@ -24,6 +24,9 @@ extension MetricTable {
         .counter(
             "martlet_amqp_queue_dead_letters_total", by: "vhost", "queue",
             help: "Messages that a queue has given to its dead-letter exchange, since this node leads it."
-        ) { $0.amqp?.perQueue(\.deadLetters) ?? [] },
+        ) { sample in
+            // The sum of the others would fall and rise, since they are others each time.
+            sample.amqp?.perQueue(\.deadLetters).filter { $0.labels != ["", ""] } ?? []
+        },
     ]
 }

@@ -97,8 +97,11 @@ def main():
     # The services that only make topics come last.
     init = list(services.values())[-1]
     assert init.process.wait(timeout=120) == 0, init.output.read_text()
-    listed = init.run("martlet", "topic", "list", "--no-headers", "-b", brokers).stdout
-    assert [line.split()[0] for line in listed.splitlines()] == topics, listed
+
+    def listed():
+        return [line.split()[0] for line in init.run("martlet", "topic", "list", "--no-headers", "-b", brokers).stdout.splitlines()]
+    # Each broker learns of a topic by itself.
+    until(lambda: listed() == topics, 30, f"the topics {topics}")
     sent = init.run("martlet", "produce", topics[0], "-k", "a", "-b", brokers, input="plum\n")
     assert sent.returncode == 0, sent.stderr
     for service in services.values():

@@ -11,7 +11,7 @@ import pytest
 from pika.exceptions import AMQPConnectionError, ChannelClosedByBroker, ConnectionClosedByBroker
 
 from admin_listener import SETTING, admin_port, ask
-from conftest import ROOT, free_port, until
+from conftest import FULL, ROOT, free_port, until
 from management import Api, request
 from share_groups import martlet
 from test_amqp import connect, count, declare, drain, make_amqp, publish  # noqa: F401
@@ -128,7 +128,8 @@ def test_messages_are_looked_at_taken_and_moved(amqp, api):
 def test_a_move_to_a_full_queue_loses_nothing(amqp, api):
     channel = connect(amqp).channel()
     declare(channel, "full", max_length=0, overflow="reject-publish")
-    publish(channel, declare(channel, "from"), "a", "b")
+    channel.queue_declare("from", durable=True, arguments={"x-queue-type": "quorum", "x-delivery-limit": 0})
+    publish(channel, "from", "a", "b")
     assert count(channel, "from") == 2
     assert "'full'" in api("POST", "queues/%2f/from/move", {"destination": "full"}, expect=400)["reason"]
     until(lambda: api.length("from") == (2, 0))
@@ -144,7 +145,9 @@ def test_connections_and_channels_are_shown_and_closed(amqp, api):
     [found], [shown] = api("GET", "connections/"), api("GET", "channels")
     assert (found["client_properties"]["connection_name"], found["user"], found["port"]) == ("<worker>", "guest", amqp.amqp_port)
     assert (shown["prefetch_count"], shown["consumer_count"], shown["connection_details"]["name"]) == (7, 2, found["name"])
-    for consumers in (api("GET", "consumers"), api("GET", "queues/%2f/q")["consumer_details"]):
+    assert api("GET", f"connections/{quoted(found['name'])}") == found
+    details = [api("GET", path)["consumer_details"] for path in ("queues/%2f/q", f"channels/{quoted(shown['name'])}")]
+    for consumers in [api("GET", "consumers"), *details]:
         assert [(consumer["consumer_tag"], consumer["active"]) for consumer in consumers] == [("first", True), ("second", False)]
     api("DELETE", f"connections/{quoted(found['name'])}", headers={"X-Reason": "go home"}, expect=204)
     with pytest.raises(ConnectionClosedByBroker, match="320.*go home"):
@@ -190,10 +193,41 @@ def test_a_user_of_the_cluster_keeps_its_password(amqp, api):
     assert api("GET", "whoami", user="alice", password=password) == {"name": "alice", "tags": ["management"]}
 
 
+def test_the_default_user_keeps_its_tags_and_the_password_of_the_configuration(make_amqp):  # noqa: F811
+    api = Api(free_port())
+    make_amqp(f"martlet.management.listener=http://127.0.0.1:{api.port}", "martlet.amqp.default.password=secret")
+    until(lambda: request(api.port, "GET", "whoami", password="secret")[0] == 200)
+    api("POST", "definitions", {"users": [{"name": "guest", "password_hash": salted("guest", "sha256")}]}, password="secret")
+    api("GET", "whoami", expect=401)
+    api("POST", "definitions", api("GET", "definitions", password="secret"), password="secret")
+    assert api("GET", "whoami", password="secret")["tags"] == ["administrator"]
+    for body in ({"password": "bob", "tags": "management"}, {"tags": "management"}):
+        api("PUT", "users/bob", body, password="secret")
+        api("GET", "whoami", user="bob", expect=200 if "password" in body else 401)
+
+
+def test_long_texts_pass_whole_or_are_refused(amqp, api):
+    body = "ä€" * 200_000
+    api("PUT", "queues/%2f/q")
+    assert api.publish("q", body)
+    assert martlet(amqp, "queue", "get", "q", "--requeue").stdout.strip() == body
+    api("PUT", "vhosts/many")
+    # From 501 on they are planned and deleted in parts.
+    names = [f"exchange-{number:0240}" for number in range(520 if FULL else 110)]
+    api("POST", "definitions/many", {"exchanges": [{"name": name, "type": "direct"} for name in names]})
+    saved = martlet(amqp, "amqp", "export").stdout
+    assert saved.count('"exchange-') == len(names) and len(saved) > 1 << 15
+    api("DELETE", "vhosts/many")
+    martlet(amqp, "amqp", "import", "-", "-y", input=saved)
+    assert martlet(amqp, "amqp", "export").stdout == saved
+    assert "32767 bytes" in api("PUT", "vhosts/long", {"description": "x" * 30_000}, expect=400)["reason"]
+
+
 def test_another_web_site_can_do_nothing(api):
     api("PUT", "queues/%2f/q", headers={"Origin": "http://evil.example"}, expect=401)
     api("PUT", "queues/%2f/q", headers={"Sec-Fetch-Site": "cross-site"}, expect=401)
     api("GET", "queues", headers={"Host": "evil.example"}, expect=401)
+    api("GET", "queues", headers={"X-Forwarded-For": "192.0.2.1"}, expect=401)
     api("PUT", "users/keda", {"password": "keda", "tags": "monitoring"})
     assert api("GET", "queues", user="keda", headers={"Host": "rabbitmq.default.svc"}) == []
     assert ask(api.port, "/")[1]["Location"] == "console/" and ask(api.port, "/console/queues")[0] == 200
@@ -225,7 +259,7 @@ def test_topic_rights_operator_policies_and_the_type_of_a_virtual_host_count(amq
     topic = api("GET", "queues/shop/events")["topic"]
 
     def keeps(milliseconds):
-        return re.search(rf"retention\.ms\s+{milliseconds}\b", martlet(amqp, "topic", "describe", topic).stdout)
+        return f"retention.ms={milliseconds} " in martlet(amqp, "topic", "describe", topic).stdout
     until(lambda: keeps(3_600_000))
     api("DELETE", "policies/shop/long")
     until(lambda: keeps(86_400_000))
@@ -279,7 +313,7 @@ def test_any_request_gets_a_response(amqp, api):
 
     def table(depth):
         return {key: value(depth) for key in chance.sample(keys, 14 if depth == 2 else 4)}
-    for _ in range(600):
+    for _ in range(6000 if FULL else 300):
         method, paths = chance.choice(routes)
         path = re.sub(r"\*", lambda _: chance.choice(names), chance.choice(paths.split()))
         query = chance.choice(["", "?page=0", "?page=1&page_size=9223372036854775807", "?sort=.&columns=,.",

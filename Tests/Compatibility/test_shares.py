@@ -49,6 +49,8 @@ def test_twenty_workers_share_one_partition(queue):
     for worker in workers:
         worker.start()
     until(lambda: len(martlet(queue, "group", "members", "workers", "--no-headers", check=False).stdout.splitlines()) == 20)
+    # A member fetches only some time after it has joined, and the others need half a second for all jobs.
+    until(lambda: martlet(queue, "cluster", "metrics", "share_sessions", "--no-headers").stdout.split()[-1] == "20")
     produce(queue.address, "jobs", 5000)
     until(lambda: len(done) >= 5000)
     for worker in workers:

@@ -251,7 +251,8 @@ extension AmqpChannel {
     }
 
     func finish(_ deliveries: [Delivery], _ outcome: Acknowledgement.Outcome) {
-        let disposition: Disposition = outcome == .done ? .done : outcome == .requeued ? .requeued : .rejected
+        let disposition: Disposition =
+            outcome == .done ? .done : outcome == .rejected ? .rejected : client.terms.isMover ? .unsent : .requeued
         if outcome == .done { host.count(.acknowledged, deliveries.count) }
         for delivery in deliveries {
             if delivery.consumer != 0 { consumedCount -= 1 }

@@ -22,6 +22,8 @@ struct ClientTerms: Sendable {
     var takesBlocks = false
     /// Its messages may name any user.
     var isImpersonator = false
+    /// It only carries messages to another queue: what it gives back was not delivered.
+    var isMover = false
     /// Nil for an errand of the management API.
     var origin: ClientOrigin?
 }

@@ -40,6 +40,11 @@ final class DefinitionWriter {
 
     /// `then` runs when the table has the change, and what it has made garbage is gone.
     func commit(_ change: DefinitionChange, then: @escaping (AmqpError?) -> Void) {
+        // A request would cut it.
+        guard change.entries.allSatisfy({ max($0.name.utf8.count, $0.value?.utf8.count ?? 0) <= Int16.max }) else {
+            let error = AmqpError(.preconditionFailed, "a definition may have \(Int16.max) bytes: give it fewer arguments")
+            return _ = host.after(.zero) { then(error) }
+        }
         write(change) { [self] result in
             switch result {
             case .failure(let error): then(error)

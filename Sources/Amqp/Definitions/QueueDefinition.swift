@@ -23,6 +23,8 @@ final class QueueDefinition {
     var declared: QueueSettings
     /// With its policy.
     var settings: QueueSettings
+    /// The names of the policies that count for it.
+    var policies: (usual: Name?, ofOperator: Name?)
     /// The leader epoch in which this broker has decided that the queue ends, and asks the controller for that.
     var doomedIn: LeaderEpoch?
     /// Nil until this broker has counted something as its leader.

@@ -58,7 +58,7 @@ struct Accounts: Sendable {
             return .slow(user) { Accounts.matches(password, stored, mechanism) }
         }
         let listed = listedUsers.compactMap { $0[name] }
-        if listed.isEmpty, let hash = definition(of: user)?["password_hash"]?.string {
+        if listed.isEmpty, !hasFixedPassword(user), let hash = definition(of: user)?["password_hash"]?.string {
             return SaltedPassword(base64: hash)?.matches(password) ?? false ? .accepted(user) : .refused(Accounts.wrongPassword)
         }
         let own = name == defaultUser && listed.isEmpty ? [configuration["martlet.amqp.default.password"] ?? ""] : []
@@ -95,6 +95,13 @@ struct Accounts: Sendable {
         return Set(names.filter { !$0.isEmpty }.map { Name(cutting: $0) })
     }
 
+    func isDefault(_ user: Name) -> Bool { user.bytes.elementsEqual(defaultUser.utf8) }
+
+    /// Whether the configuration or `martlet user` sets the password, so that no definition can.
+    func hasFixedPassword(_ user: Name) -> Bool {
+        hasClusterPassword(user) || isDefault(user) && configuration.origin(of: "martlet.amqp.default.password") != .defaultValue
+    }
+
     func hasClusterPassword(_ user: Name) -> Bool {
         ScramMechanism.allCases.contains { replicas.image.scramCredential($0.rawValue, user.description) != nil }
             || listedUsers.contains { $0[user.description] != nil }
@@ -107,8 +114,10 @@ struct Accounts: Sendable {
 
     /// Whether a user may do everything where it has no rights of its own: a super user, and without an authorizer the default user.
     func isTrusted(_ user: Name) -> Bool {
-        guard let access = replicas.node.access else { return user.bytes.elementsEqual(defaultUser.utf8) }
+        guard let access = replicas.node.access else { return isDefault(user) }
+        // A user of AMQP alone is not the super user of its name.
         return access.policy.superUsers.contains(Principal(user: user.description))
+            && (hasFixedPassword(user) || definition(of: user)?["password_hash"]?.string?.isEmpty ?? true)
     }
 
     private func hasRights(_ user: Name, in host: Name) -> Bool {

@@ -9,8 +9,8 @@ import Operations
 import Replicas
 
 extension AmqpHost {
-    /// Connections, channels and consumers in one report, each.
-    private static let listedMax = 20_000
+    /// The weight of a list of connections, channels or consumers: some 10,000 of them. Deliveries wait behind the mail with it.
+    private static let listWeightMax = 32 << 20
 
     /// The names of the measures in `message_stats` and `churn_rates`, with the events that they count.
     static let messageMeasures: KeyValuePairs<String, [AmqpSample.Event]> = [
@@ -35,26 +35,41 @@ extension AmqpHost {
                 ? Array(table.queues.values) : [wanted.string.flatMap { Uuid($0) }.flatMap { table.queues[$0] }].compactMap(\.self)
             report["queues"] = .list(queues.compactMap(figures))
         }
-        if question["clients"] != nil {
-            report["connections"] = .list(connections.prefix(AmqpHost.listedMax).map(\.report))
-            report["channels"] = .list(connections.flatMap(\.sortedChannels).prefix(AmqpHost.listedMax).map(\.report))
+        if let wanted = question["connections"]?.table {
+            report["connections"] = AmqpHost.list(connections(like: wanted), \.report)
+        }
+        if let wanted = question["channels"]?.table {
+            report["channels"] = AmqpHost.list(connections(like: wanted).flatMap(\.sortedChannels), \.report)
         }
         if let wanted = question["consumers"] {
             let queue = wanted.string.flatMap { Uuid($0) }
             let all = connections.flatMap(\.sortedChannels).flatMap(\.consumers.values).filter {
                 queue == nil || $0.handle.queue.id == queue
             }
-            report["consumers"] = .list(all.sorted { $0.terms.id < $1.terms.id }.prefix(AmqpHost.listedMax).map(\.report))
+            report["consumers"] = AmqpHost.list(all.sorted { $0.terms.id < $1.terms.id }, \.report)
         }
         if question["node"] != nil { report["node"] = .table(nodeReport) }
         if let order = question["close"]?.table {
-            let named = connections.filter { client in
-                (order["name"].map { $0 == client.name } ?? true) && (order["user"].map { $0.name == client.terms.user } ?? true)
-            }
+            let named = connections(like: order)
             for client in named { client.end(.failed(AmqpError(.connectionForced, order["reason"]?.string ?? ""))) }
             report["closed"] = .long(named.count)
         }
         return report
+    }
+
+    private func connections(like wanted: FieldTable) -> [AmqpClient] {
+        connections.filter { client in
+            (wanted["user"].map { $0.name == client.terms.user } ?? true) && (wanted["name"].map { $0 == client.name } ?? true)
+        }
+    }
+
+    private static func list<Item>(_ items: [Item], _ report: (Item) -> FieldTable) -> FieldValue {
+        var (rows, weight) = ([FieldTable](), 0)
+        for item in items where weight < listWeightMax {
+            rows.append(report(item))
+            weight += rows[rows.count - 1].weight
+        }
+        return .list(rows)
     }
 
     private func figures(of queue: QueueDefinition) -> FieldTable? {

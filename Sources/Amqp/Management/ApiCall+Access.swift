@@ -6,6 +6,9 @@ import Operations
 import Replicas
 
 extension ApiCall {
+    /// Definitions, and queues, of a virtual host that go in one change.
+    private static let removedAtOnce = 500
+
     // MARK: Virtual hosts
 
     func object(ofHost name: Name) -> FieldTable {
@@ -49,20 +52,25 @@ extension ApiCall {
             throw ManagementProblem.invalid("the virtual host '\(home.name)' is always there; delete its queues and exchanges")
         }
         var change = DefinitionChange()
-        let keys = DefinitionKey.Kind.allCases.flatMap(host.table.keys).filter { $0.host == home.name }.map(\.text)
-        for key in keys + home.exchanges.values.filter({ $0.id != .zero }).map(\.key).sorted() { change.remove(key) }
-        for queue in home.queues.values.sorted(by: { $0.id < $1.id }) {
+        let stored = DefinitionKey.Kind.allCases.flatMap(host.table.keys).filter { $0.host == home.name && $0.kind != .host }
+        let keys = stored.map(\.text) + home.exchanges.values.filter { $0.id != .zero }.map(\.key).sorted()
+        for key in keys.prefix(ApiCall.removedAtOnce) { change.remove(key) }
+        for queue in home.queues.values.sorted(by: { $0.id < $1.id }).prefix(ApiCall.removedAtOnce) {
             if queue.home == nil { change.removeTopic(queue.id) } else { change.remove(queue.key) }
         }
-        commit(change)
+        guard max(keys.count, home.queues.count) > ApiCall.removedAtOnce else {
+            change.remove(DefinitionKey(.host, home.name).text)
+            return commit(change)
+        }
+        host.writer.commit(change) { [self] error in attempt { if let error { throw error } else { try deleteHost() } } }
     }
 
     // MARK: Users
 
-    /// Only an administrator sees the hash of a password.
+    /// Only an administrator sees the hash of a password. Programs expect the field, also where there is none.
     func shown(_ user: FieldTable) -> FieldTable {
-        let kept = caller.has(.administrator) ? user : user.without("password_hash")
-        return kept + (kept["password_hash"] == nil ? ["password_hash": .text("")] : [:]) + ["limits": .table([:])]
+        guard caller.has(.administrator) else { return user.without("password_hash") }
+        return user + (user["password_hash"] == nil ? ["password_hash": .text("")] : [:]) + ["limits": .table([:])]
     }
 
     func listUsers() throws {
@@ -78,31 +86,42 @@ extension ApiCall {
         respond(row)
     }
 
-    /// A user keeps its password unless the request has one.
-    func putUser() throws {
-        guard !names[0].isEmpty else { throw ManagementProblem.invalid("a user needs a name") }
-        let key = DefinitionKey(.user, "", names[0])
-        var (change, value, former) = (DefinitionChange(), try StoredObject.value(.user, of: body), host.table.object(key))
-        if value["password_hash"] == nil {
-            value = value + (former?.without("name", "tags") ?? [:])
-        } else if accounts.hasClusterPassword(names[0]) {
+    /// The definition that an object gives a user. Without tags it keeps its own. Without a password it has none any more, as in RabbitMQ,
+    /// but for commands, files, and users that have one from elsewhere.
+    func definition(ofUser name: Name, _ object: FieldTable, keepsPassword: Bool) throws -> FieldTable {
+        let former = host.table.object(DefinitionKey(.user, "", name))
+        let value = try StoredObject.value(.user, of: object + ["tags": .array(accounts.tags(of: name).map { .text($0) })])
+        let (hash, isOther) = (value["password_hash"]?.string, accounts.hasClusterPassword(name) || accounts.isDefault(name))
+        guard hash?.isEmpty ?? true else {
+            guard accounts.hasFixedPassword(name) else { return value }
             throw ManagementProblem.invalid(
-                "'\(names[0])' is a user of the cluster, whose password martlet user changes; send only its tags")
+                "'\(name)' has its password from martlet user or from the configuration; send only its tags")
         }
-        change.set(key.text, value.text)
-        commit(change, isNew: former == nil && !accounts.otherUsers.contains(names[0]))
+        guard isOther || hash == nil && keepsPassword else { return value }
+        return value.without("password_hash") + (former?.without("name", "tags") ?? [:])
     }
 
-    /// Its rights go, too, and so its connections end.
+    func putUser() throws {
+        guard !names[0].isEmpty else { throw ManagementProblem.invalid("a user needs a name") }
+        var change = DefinitionChange()
+        let key = DefinitionKey(.user, "", names[0])
+        change.set(key.text, try definition(ofUser: names[0], body, keepsPassword: caller.name.isEmpty).text)
+        commit(change, isNew: host.table.object(key) == nil && !accounts.otherUsers.contains(names[0]))
+    }
+
+    /// Its rights go, too, and so its connections end. A user of the cluster loses only what it has of AMQP.
     func deleteUser() throws {
-        guard !accounts.otherUsers.contains(names[0]) else {
+        guard !accounts.isDefault(names[0]) else {
             throw ManagementProblem.invalid(
-                accounts.hasClusterPassword(names[0])
-                    ? "'\(names[0])' is a user of the cluster: martlet user delete removes it"
-                    : "'\(names[0])' is the default user: set martlet.amqp.default.user without a value on each broker")
+                "'\(names[0])' is the default user: set martlet.amqp.default.user without a value on each broker, and then delete it again"
+            )
         }
         let keys = [.user, .rights, .topicRights].flatMap(host.table.keys).filter { $0.name == names[0] }
-        guard keys.contains(where: { $0.kind == .user }) else { throw ManagementProblem.missing("there is no user '\(names[0])'") }
+        guard !keys.isEmpty else {
+            throw accounts.hasClusterPassword(names[0])
+                ? ManagementProblem.invalid("'\(names[0])' is a user of the cluster: martlet user delete removes it")
+                : ManagementProblem.missing("there is no user '\(names[0])'")
+        }
         var change = DefinitionChange()
         for key in keys { change.remove(key.text) }
         commit(change)

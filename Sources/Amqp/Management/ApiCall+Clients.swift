@@ -1,34 +1,46 @@
 // Connections, channels and consumers in the management API. Without the tag `monitoring` a user sees its own connections and channels alone.
 
 extension ApiCall {
-    private func clients(_ list: Name, in reports: [FieldTable]) -> [FieldTable] {
-        reports.flatMap { $0.list(list) }.filter { caller.has(.monitoring) || $0["user"]?.name == caller.name }
+    /// Asks for the connections that have `wanted`, or for their channels.
+    private func clients(_ list: Name, like wanted: FieldTable, then: @escaping ([FieldTable]) throws -> Void) {
+        guard caller.has(.monitoring) || wanted["user"]?.name ?? caller.name == caller.name else { return attempt { try then([]) } }
+        survey([list: .table(wanted + (caller.has(.monitoring) ? [:] : ["user": .text(caller.name)]))]) {
+            try then($0.flatMap { $0.list(list) })
+        }
     }
 
     func listClients(_ list: Name) throws {
         let wanted = names.isEmpty ? nil : try virtualHost().name
-        survey(["clients": .bool(true)]) { [self] in
-            respond(rows: clients(list, in: $0).filter { wanted == nil || $0["vhost"]?.name == wanted })
-        }
+        clients(list, like: [:]) { self.respond(rows: $0.filter { wanted == nil || $0["vhost"]?.name == wanted }) }
     }
 
-    /// Lists those that have the name of the path in the field at `path`.
-    func listClients(_ list: Name, whose path: [Name]) {
-        survey(["clients": .bool(true)]) { [self] reports in
-            respond(
-                rows: clients(list, in: reports).filter { row in
-                    path.reduce(FieldValue.table(row)) { $0.table?[$1] ?? .void }.name == names[0]
-                })
+    /// The path has the `name` or the `user` of their connections.
+    func listClients(_ list: Name, by field: Name) { clients(list, like: [field: .text(names[0])]) { self.respond(rows: $0) } }
+
+    private func named(_ rows: [FieldTable], _ list: Name) throws -> FieldTable {
+        guard let found = rows.first(where: { $0["name"]?.name == names[0] }) else {
+            throw ManagementProblem.missing("'\(names[0])' is not among the open \(list)")
         }
+        return found
     }
 
-    func showClient(_ list: Name) {
-        survey(["clients": .bool(true), "consumers": .bool(true), "queues": .bool(list == "channels")]) { [self] reports in
-            guard let found = clients(list, in: reports).first(where: { $0["name"]?.name == names[0] }) else {
-                throw ManagementProblem.missing("'\(names[0])' is not among the open \(list)")
+    func showConnection() {
+        clients("connections", like: ["name": .text(names[0])]) { self.respond(try self.named($0, "connections")) }
+    }
+
+    /// Its name is that of its connection, and its number in brackets.
+    func showChannel() {
+        let connection = names[0].bytes.prefix { $0 != UInt8(ascii: "(") }.dropLast()
+        clients("channels", like: ["name": .text(Array(connection))]) { [self] rows in
+            let found = try named(rows, "channels")
+            survey(["consumers": .bool(true), "queues": .bool(true)], of: found.count("consumer_count") > 0 ? nil : []) {
+                [self] reports in
+                respond(
+                    found + [
+                        "consumer_details": .list(
+                            consumers(in: reports).filter { $0["channel_details"]?.table?["name"] == found["name"] })
+                    ])
             }
-            let own = consumers(in: reports).filter { $0["channel_details"]?.table?["name"] == found["name"] }
-            respond(list == "channels" ? found + ["consumer_details": .list(own)] : found)
         }
     }
 

@@ -11,6 +11,11 @@ extension ApiCall {
     /// The release of RabbitMQ whose behaviour Martlet has. Tools choose their requests by it.
     private static let likeRelease = FieldValue.text("4.2.5")
 
+    private static let silentNode: FieldTable = [
+        "running": .bool(false), "uptime": .long(0), "processors": .long(0), "fd_total": .long(0), "mem_limit": .long(0),
+        "disk_free_limit": .long(0), "mem_alarm": .bool(false), "disk_free_alarm": .bool(false),
+    ]
+
     var clusterName: FieldValue { .text(host.node.identity.clusterId) }
 
     private var product: FieldTable {
@@ -57,7 +62,7 @@ extension ApiCall {
             let rows = host.context.view.image.brokers.map { id, broker -> FieldTable in
                 let name = AmqpHost.name(of: id)
                 let said = reports.compactMap { $0["node"]?.table }.first { $0["name"] == name }
-                return (said?.without("listeners", "churn_rates", "message_stats") ?? ["name": name, "running": .bool(false)])
+                return (said?.without("listeners", "churn_rates", "message_stats") ?? ["name": name] + ApiCall.silentNode)
                     + common
                     + ["being_drained": .bool(broker.isShuttingDown)]
             }
@@ -95,13 +100,17 @@ extension ApiCall {
         respond(failure: isServing ? nil : "the broker is fenced, or stops")
     }
 
+    /// The path has a port, or protocols with commas between them.
     func checkListener(_ field: Name) {
-        let wanted = ["amqp091": "amqp", "amqps": "amqp/ssl"][names[0].description] ?? names[0].description
+        let wanted = names[0].description.split(separator: ",").map { ["amqp091": "amqp", "amqps": "amqp/ssl"][$0] ?? String($0) }
         survey(["node": .bool(true)], of: [host.nodeId]) { [self] reports in
-            let found = reports.flatMap { $0["node"]?.table?.list("listeners") ?? [] }.compactMap { $0[field] }.first {
-                $0.shown == wanted
-            }
-            respond(failure: found == nil ? "No active listener" : nil, found.map { [field: $0] } ?? ["missing": .text(names[0])])
+            let open = reports.flatMap { $0["node"]?.table?.list("listeners") ?? [] }.compactMap { $0[field] }
+            let missing = wanted.first { name in !open.contains { $0.shown == name } }
+            let named = missing ?? names[0].description
+            let value = Int(named).map(FieldValue.long) ?? .text(named)
+            respond(
+                failure: missing.map { _ in "No active listener" },
+                missing == nil ? [field: value] : ["missing": value, Name("\(field)s".utf8): .array(open)])
         }
     }
 
@@ -138,12 +147,8 @@ extension ApiCall {
             ]
             lists = access + lists
         }
-        let fields = try lists.map { name, rows in
-            FieldTable.Field(
-                name: name,
-                value: try Selection(query: [:]).apply(to: .list(names.isEmpty ? rows : rows.map { $0.without("vhost") })))
-        }
-        respond(product + FieldTable(fields))
+        let fields = lists.map { FieldTable.Field(name: $0, value: .list(names.isEmpty ? $1 : $1.map { $0.without("vhost") })) }
+        respond(Outcome(value: .table(product + FieldTable(fields)), hasLists: true))
     }
 }
 

@@ -120,16 +120,30 @@ extension ApiCall {
         }
         let count = try body.number("count", else: .max, in: 1...Int.max)
         try move(
-            count, to: destination, by: openErrand(isImpersonator: true), movedCount: 0, until: host.loop.now + ApiCall.moveTime)
+            count, to: destination, by: openErrand(isMover: true), movedCount: 0, until: host.loop.now + ApiCall.moveTime)
+    }
+
+    /// A get finds nothing, too, while consumers hold as many messages as they may.
+    private func finishMove(_ movedCount: Int) throws {
+        host.handle(of: try queue()).ask(.count) { [self] reply in
+            let left = if case .answered(let answer) = reply { answer.readyCount } else { 0 }
+            attempt {
+                guard movedCount > 0 || left == 0 else {
+                    throw ManagementProblem.unavailable(
+                        "the queue hands out no message now: try again when its consumers have acknowledged some")
+                }
+                respond(["moved": .long(movedCount), "remaining": .long(left)])
+            }
+        }
     }
 
     private func move(_ count: Int, to destination: Name, by errand: Errand, movedCount: Int, until end: Instant) throws {
         try get(min(count, ApiCall.movedPerStep), by: errand) { [self] messages in
-            guard let last = messages.last else { return respond(["moved": .long(movedCount), "remaining": .long(0)]) }
+            guard let last = messages.last else { return try finishMove(movedCount) }
             let publications = messages.map { message in
                 var properties = message.properties
                 // These would send it to other queues again, and count returns that the new queue has not seen.
-                properties.headers = properties.headers?.without("CC", "x-delivery-count")
+                properties.headers = properties.headers?.without("CC", "BCC", "x-delivery-count")
                 return ApiCall.publication("", destination, properties, message.body)
             }
             try store(publications, in: Title.queue(destination, in: names[0]), by: errand) { [self] isRouted in

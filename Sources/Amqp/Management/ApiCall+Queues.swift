@@ -2,6 +2,7 @@
 
 import Basics
 import ClusterImage
+import Environment
 import Operations
 import Replicas
 
@@ -24,13 +25,12 @@ extension ApiCall {
     /// A queue whose leader has not answered is `down`, and has no figures.
     private func object(_ queue: QueueDefinition, _ figures: FieldTable?) -> FieldTable {
         let (place, home) = (host.place(of: queue), host.table.host(queue.declaration.host))
-        let (policy, limit) = (home.policy(for: queue.name, queue.declared.kind), home.operatorPolicy(for: queue))
         var object =
             queue.declaration.table + [
                 "exclusive": .bool(queue.declaration.isExclusive), "type": .text(queue.declared.kind.rawValue),
-                "state": .text(figures == nil ? "down" : "running"), "policy": .optional(policy?.name),
-                "operator_policy": .optional(limit?.name),
-                "effective_policy_definition": .table(Policy.joined(policy?.definition ?? [:], limit?.definition ?? [:])),
+                "state": .text(figures == nil ? "down" : "running"), "policy": .optional(queue.policies.usual),
+                "operator_policy": .optional(queue.policies.ofOperator),
+                "effective_policy_definition": .table(home.policyDefinition(of: queue)),
             ]
         if let place { object["node"] = AmqpHost.name(of: place.node) }
         if let topic = host.context.view.image.topics[queue.id], let partition = topic.partitions[0] {
@@ -52,12 +52,16 @@ extension ApiCall {
         }
     }
 
-    func showQueue() throws {
+    /// It waits until `end` for a leader, since an autoscaler takes a queue without figures for an empty one.
+    func showQueue(until end: Instant) throws {
         let queue = try queue()
         let id = FieldValue.text("\(queue.id)")
         // Other brokers are asked only for consumers, so that one that hangs delays no autoscaler of an idle queue.
         survey(["queues": id], of: host.place(of: queue).map { [$0.node] } ?? []) { [self] found in
             let figures = ApiCall.figures(in: found)[queue.id]
+            guard figures != nil || host.loop.now >= end else {
+                return _ = host.after(.milliseconds(100)) { [self] in attempt { try showQueue(until: end) } }
+            }
             survey(["consumers": id], of: figures?.count("consumers") ?? 0 > 0 ? nil : []) { [self] reports in
                 respond(object(queue, figures) + ["consumer_details": .list(consumers(in: reports + found))])
             }

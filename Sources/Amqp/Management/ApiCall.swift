@@ -15,6 +15,8 @@ final class ApiCall {
         var status = 200
         var value: FieldValue?
         var location: String?
+        /// The value is an object with lists, which are not sorted yet.
+        var hasLists = false
     }
 
     /// Requests at one time.
@@ -43,6 +45,7 @@ final class ApiCall {
     static func serve(
         _ request: ManagementRequest, by caller: ApiUser, _ host: AmqpHost, then: @escaping @Sendable (ManagementResponse) -> Void
     ) {
+        guard caller.has(.management) else { return then(ManagementProblem.refused("Not management user").response) }
         guard host.runningCalls < runningMax, host.node.brokerEpoch >= 0 else {
             return then(ManagementProblem.unavailable("the node starts, or has \(runningMax) requests at work: try again").response)
         }
@@ -78,7 +81,9 @@ final class ApiCall {
         do {
             let outcome = try result.get()
             var response = ManagementResponse(status: outcome.status, location: outcome.location)
-            try outcome.value.map { request.method == "GET" ? try Selection(query: request.query).apply(to: $0) : $0 }?.json.append(
+            try outcome.value.map {
+                request.method == "GET" ? try Selection(query: request.query).apply(to: $0, hasLists: outcome.hasLists) : $0
+            }?.json.append(
                 to: &response.body)
             return response
         } catch {
@@ -89,7 +94,6 @@ final class ApiCall {
     func start(_ path: [[UInt8]], then: @escaping (Result<Outcome, ManagementProblem>) -> Void) {
         completion = then
         attempt {
-            guard caller.has(.management) else { throw ManagementProblem.refused("Not management user") }
             guard path.allSatisfy({ $0.count <= 255 }) else { throw ManagementProblem.invalid("a name may have 255 bytes") }
             let matching = ApiRoute.all.filter { $0.matches(path) }
             guard let route = matching.first(where: { $0.method == method }) else {
@@ -159,9 +163,10 @@ final class ApiCall {
     // MARK: Acting
 
     /// Returns a channel of the caller in the virtual host of the path. It ends with the response.
-    func openErrand(isImpersonator: Bool = false) throws -> Errand {
+    func openErrand(isMover: Bool = false) throws -> Errand {
         var terms = ClientTerms(user: caller.name, virtualHost: try virtualHost().name, isTrusted: caller.isTrusted)
-        terms.isImpersonator = isImpersonator || caller.name.isEmpty || caller.tags.contains("impersonator")
+        terms.isMover = isMover
+        terms.isImpersonator = isMover || caller.name.isEmpty || caller.tags.contains("impersonator")
         if let error = accounts.admissionError(terms) { throw error }
         let made = Errand(terms, host) { self.finish(.failure(.of($0))) }
         let timer = host.after(ApiCall.errandTime) {

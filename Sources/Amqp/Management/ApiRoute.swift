@@ -1,5 +1,8 @@
 // The routes of the management API. A star stands for a name; of two routes that match, the first counts.
 
+import Basics
+import Environment
+
 struct ApiRoute: Sendable {
     let method: String
     let parts: [String]
@@ -45,7 +48,7 @@ struct ApiRoute: Sendable {
 
     private static let queues: [[ApiRoute]] = [
         routes("GET", "queues queues/detailed queues/*") { try $0.listQueues() },
-        routes("GET", "queues/*/*") { try $0.showQueue() },
+        routes("GET", "queues/*/*") { try $0.showQueue(until: $0.host.loop.now + .seconds(2)) },
         routes("PUT", "queues/*/*") { try $0.declareQueue() },
         routes("DELETE", "queues/*/*") { try $0.deleteQueue() },
         routes("DELETE", "queues/*/*/contents") { try $0.perform(.purge(try $0.queue().name), then: .init(status: 204)) },
@@ -74,10 +77,10 @@ struct ApiRoute: Sendable {
     private static let clients: [[ApiRoute]] = [
         routes("GET", "connections vhosts/*/connections") { try $0.listClients("connections") },
         routes("GET", "channels vhosts/*/channels") { try $0.listClients("channels") },
-        routes("GET", "connections/username/*") { $0.listClients("connections", whose: ["user"]) },
-        routes("GET", "connections/*/channels") { $0.listClients("channels", whose: ["connection_details", "name"]) },
-        routes("GET", "connections/*") { $0.showClient("connections") },
-        routes("GET", "channels/*") { $0.showClient("channels") },
+        routes("GET", "connections/username/*") { $0.listClients("connections", by: "user") },
+        routes("GET", "connections/*/channels") { $0.listClients("channels", by: "name") },
+        routes("GET", "connections/*") { $0.showConnection() },
+        routes("GET", "channels/*") { $0.showChannel() },
         routes("GET", "consumers consumers/*") { try $0.listConsumers() },
         routes("DELETE", "connections/username/*") { try $0.closeConnections(by: "user") },
         routes("DELETE", "connections/*") { try $0.closeConnections(by: "name") },

@@ -40,11 +40,14 @@ final class Import {
         "bindings",
     ]
     private static let runningMax = 16
+    private static let plannedPerTurn = 100
 
     private let call: ApiCall
     private var steps: [Step] = []
     /// The queues and exchanges that earlier steps make.
     private var planned: [Name: Set<Destination>] = [:]
+    /// Stand for the virtual hosts that have no definitions yet.
+    private var emptyHosts: [Name: VirtualHost] = [:]
     private var nextIndex = 0
     private var runningCount = 0
 
@@ -56,11 +59,21 @@ final class Import {
         guard Import.lists.contains(where: { call.body[$0] != nil }) else {
             throw ManagementProblem.invalid("these are no definitions: expected lists such as queues, exchanges, users and vhosts")
         }
+        var objects: [(list: Name, index: Int, value: FieldValue)] = []
         for list in Import.lists {
             guard case .array(let values) = call.body[list].flatMap({ $0 == .void ? nil : $0 }) ?? .array([]) else {
                 throw ManagementProblem.invalid("'\(list)' must be an array of objects")
             }
-            for (index, value) in values.enumerated() { steps.append(step(list, index, value)) }
+            objects += values.enumerated().map { (list, $0, $1) }
+        }
+        plan(objects[...])
+    }
+
+    /// Others have their turns in between.
+    private func plan(_ objects: ArraySlice<(list: Name, index: Int, value: FieldValue)>) {
+        steps += objects.prefix(Import.plannedPerTurn).map(step)
+        guard objects.count <= Import.plannedPerTurn else {
+            return _ = call.host.after(.zero) { [self] in plan(objects.dropFirst(Import.plannedPerTurn)) }
         }
         let named = Set(steps.filter { $0.list == "vhosts" && $0.action != .skip }.map(\.title))
         let used = Set(steps.filter { $0.action == .create && !$0.host.isEmpty }.map(\.host))
@@ -127,7 +140,11 @@ final class Import {
     }
 
     private func planStored(_ step: inout Step, _ key: DefinitionKey, at path: Name) throws {
-        let (value, known) = (try StoredObject.value(key.kind, of: step.body).text, table.value(key.text))
+        let fields =
+            key.kind == .user
+            ? try call.definition(ofUser: key.name, step.body, keepsPassword: true)
+            : try StoredObject.value(key.kind, of: step.body)
+        let (value, known) = (fields.text, table.value(key.text))
         step.path = [path] + (key.kind == .user ? [] : [key.host]) + key.names.prefix(1)
         let isThere = key.kind == .host && call.accounts.exists(host: key.host)
         step.action =
@@ -137,9 +154,9 @@ final class Import {
     private func planUser(_ step: inout Step) throws {
         let name = try step.body.name("name")
         if step.body["limits"]?.table?.fields.isEmpty == false { step.note = Import.noLimits }
-        if call.accounts.hasClusterPassword(name) {
+        if call.accounts.hasFixedPassword(name) {
             (step.body, step.note) = (
-                step.body.without("password", "password_hash"), "it is a user of the cluster, and keeps its password"
+                step.body.without("password", "password_hash"), "it keeps the password that it has here"
             )
         }
         try planStored(&step, DefinitionKey(.user, "", name), at: "users")
@@ -157,7 +174,12 @@ final class Import {
         try planStored(&step, key, at: path)
     }
 
-    private func home(_ name: Name) -> VirtualHost { table.hosts[name] ?? VirtualHost(name) }
+    private func home(_ name: Name) -> VirtualHost {
+        if let known = table.hosts[name] ?? emptyHosts[name] { return known }
+        let made = VirtualHost(name)
+        emptyHosts[name] = made
+        return made
+    }
 
     private func planExchange(_ step: inout Step) throws {
         let (declaration, home) = (

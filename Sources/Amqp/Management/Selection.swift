@@ -8,7 +8,13 @@ struct Selection {
 
     let query: [String: String]
 
-    func apply(to value: FieldValue) throws -> FieldValue {
+    func apply(to value: FieldValue, hasLists: Bool) throws -> FieldValue {
+        if hasLists, let fields = value.table?.fields {
+            let lists = fields.map {
+                $0.value.items.isEmpty ? $0 : .init(name: $0.name, value: .list(sorted($0.value.items.compactMap(\.table))))
+            }
+            return .table(FieldTable(lists))
+        }
         guard case .array = value else { return value.table.map { .table(columns(of: $0)) } ?? value }
         let all = value.items.compactMap(\.table)
         let rows = sorted(try named(all))

@@ -1,8 +1,9 @@
 // Asks brokers what only they know: their clients, the queues that they lead, their resources. Questions and reports are tables.
 //
 //     queues      true, or the id of one        figures of those that the broker leads
-//     clients     true                          lists of connections, channels and consumers
-//     consumers   true, or the id of a queue    the list of consumers alone
+//     connections name and user, or neither     those that have them
+//     channels    the same                      the channels of those connections
+//     consumers   true, or the id of a queue    all, or those of that queue
 //     node        true                          resources, listeners, and the sums of its clients
 //     close       name, user and reason         ends the connections with that name, and of that user
 //

@@ -67,16 +67,20 @@ final class VirtualHost {
         VirtualHost.best(policies, name, kind)
     }
 
-    func operatorPolicy(for queue: QueueDefinition) -> (name: Name, definition: FieldTable)? {
-        VirtualHost.best(operatorPolicies, queue.name, queue.declared.kind)
+    /// What its policies say together.
+    func policyDefinition(of queue: QueueDefinition) -> FieldTable {
+        Policy.joined(
+            queue.policies.usual.flatMap { policies[$0]?.definition } ?? [:],
+            queue.policies.ofOperator.flatMap { operatorPolicies[$0]?.definition } ?? [:])
     }
 
     func applyPolicy(to queue: QueueDefinition) {
+        let kind = queue.declared.kind
+        queue.policies = (policy(for: queue.name, kind)?.name, VirtualHost.best(operatorPolicies, queue.name, kind)?.name)
         queue.settings = queue.declared
-        guard !policies.isEmpty || !operatorPolicies.isEmpty else { return }
-        let joined = Policy.joined(
-            policy(for: queue.name, queue.declared.kind)?.definition ?? [:], operatorPolicy(for: queue)?.definition ?? [:])
-        queue.settings.apply(policy: joined, arguments: queue.declaration.arguments)
+        if queue.policies != (nil, nil) {
+            queue.settings.apply(policy: policyDefinition(of: queue), arguments: queue.declaration.arguments)
+        }
     }
 
     /// Gives a new queue the usual type if it can have that, and one that exists its own.

@@ -2,6 +2,7 @@
 // (Docs/decisions/0006). Reading needs DESCRIBE_CONFIGS on the cluster, and all else ALTER_CONFIGS.
 
 package import Bytes
+import Channel
 import WireProtocol
 
 /// A request of the management API.
@@ -10,9 +11,12 @@ package struct ManagementCall: Sendable {
         case get = "GET", put = "PUT", post = "POST", delete = "DELETE"
     }
 
+    /// A broker reads 1 MiB of such a request.
+    fileprivate static let bodyMax = 1_000_000
+
     private let method: Method
     private let target: String
-    private let body: String
+    fileprivate let body: String
 
     /// `path` is what follows `/api`, in its parts.
     package init(_ method: Method, _ path: [String], query: [(name: String, value: String)] = [], body: Json? = nil) {
@@ -33,12 +37,13 @@ package struct ManagementCall: Sendable {
     fileprivate func send(by admin: Admin, completion: @escaping (Result<String, ClientError>) -> Void) {
         let resource = ConfigResource.amqp("\(method.rawValue) \(target)")
         guard method != .get else {
-            return admin.describeConfigs(resource) { completion($0.map { $0.first?.value ?? "" }) }
+            return admin.describeConfigs(resource) { completion($0.map { $0.compactMap(\.value).joined() }) }
         }
+        let pieces = body.wirePieces.map { piece in IncrementalAlterConfigsRequest.AlterableConfig { $0.value = piece } }
         let request = IncrementalAlterConfigsRequest {
             $0.resources = [
                 .init {
-                    ($0.resourceType, $0.resourceName, $0.configs) = (resource.type, resource.name, [.init { $0.value = body }])
+                    ($0.resourceType, $0.resourceName, $0.configs) = (resource.type, resource.name, pieces)
                 }
             ]
         }
@@ -50,7 +55,7 @@ package struct ManagementCall: Sendable {
                     result.flatMap { response in
                         let item = response.responses.first
                         return Admin.outcome(item?.errorCode ?? .unknownServerError, resource.title, item?.errorMessage)
-                            .map { item?.errorMessage ?? "" }
+                            .map { response.responses.compactMap(\.errorMessage).joined() }
                     })
             }
         }
@@ -61,16 +66,21 @@ extension WaitingClient {
     /// Returns the body of the response; `.null` if it has none. A status from 400 on is thrown as `.refused`, with its reason: 404 as
     /// `resourceNotFound`.
     package func manage(_ call: ManagementCall) throws(ClientError) -> JsonValue {
+        guard call.body.utf8.count <= ManagementCall.bodyMax else {
+            throw .refused(.messageTooLarge, "a request may have \(ManagementCall.bodyMax) bytes of JSON: send less at once")
+        }
         let reply: String = try ask { call.send(by: $0, completion: $1) }
         guard let status = Int(reply.prefix(3)) else {
             throw .refused(
                 .unsupportedVersion, "the broker has no management API: it runs Apache Kafka or an older release of Martlet")
         }
-        let body = (try? JsonReader.read(ByteSlice(Array(reply.utf8.dropFirst(4))))) ?? .null
+        guard let body = reply.utf8.count <= 4 ? .null : try? JsonReader.read(ByteSlice(Array(reply.utf8.dropFirst(4)))) else {
+            throw .refused(.corruptMessage, "the response of the broker is no JSON")
+        }
         guard status >= 400 else { return body }
         let code: ErrorCode =
             status == 404
-            ? .resourceNotFound : status == 401 ? .clusterAuthorizationFailed : status == 503 ? .requestTimedOut : .invalidRequest
+            ? .resourceNotFound : status == 503 ? .requestTimedOut : .invalidRequest
         throw .refused(code, body["detail"]?.text ?? body["reason"]?.text ?? "status \(status)")
     }
 }

@@ -80,8 +80,11 @@ struct DefinitionFile {
 
     /// Returns the exchanges and queues that `bindings` name.
     func ends(of bindings: [JsonValue]) -> [String: [JsonValue]] {
-        let named = Set(bindings.flatMap { binding in ["source", "destination"].map { [binding.text(of: "vhost"), binding.text(of: $0)] } })
-        let hosts = { (object: JsonValue) in object.text(of: "vhost") == "/" || object["vhost"] == nil ? ["/", ""] : [object.text(of: "vhost")] }
+        let named = Set(
+            bindings.flatMap { binding in ["source", "destination"].map { [binding.text(of: "vhost"), binding.text(of: $0)] } })
+        let hosts = { (object: JsonValue) in
+            object.text(of: "vhost") == "/" || object["vhost"] == nil ? ["/", ""] : [object.text(of: "vhost")]
+        }
         return lists.filter { ["exchanges", "queues"].contains($0.key) }.mapValues { objects in
             objects.filter { object in hosts(object).contains { named.contains([$0, object.text(of: "name")]) } }
         }

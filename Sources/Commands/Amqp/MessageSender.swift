@@ -9,7 +9,7 @@ import Records
 
 final class MessageSender {
     /// In Base64 it must fit into a request.
-    private static let bodyMax = 5 << 20
+    private static let bodyMax = 512 << 10
     private static let propertyNames = [
         "content_type", "content_encoding", "delivery_mode", "priority", "correlation_id", "reply_to", "expiration", "message_id",
         "timestamp", "type", "user_id", "app_id",
@@ -74,7 +74,7 @@ final class MessageSender {
         let content = try Failure.reading(path) { () throws(FileError) in
             try InputFile.contents(of: path == "-" ? "/dev/stdin" : path, limit: MessageSender.bodyMax)
         }
-        guard let content else { throw Failure("\(path.printable): a message may have 5 MiB") }
+        guard let content else { throw Failure("\(path.printable): a message may have 512 KiB") }
         try send(maker.readsJson || maker.isText ? ByteSlice(try decodeText(content.array).utf8) : content, from: path.printable)
     }
 
@@ -83,7 +83,7 @@ final class MessageSender {
         do { made = try maker.record(input) } catch { throw Failure("\(place): \(error)") }
         guard let record = made else { return }
         let body = record.value ?? .empty
-        guard body.count <= MessageSender.bodyMax else { throw Failure("\(place): a message may have 5 MiB") }
+        guard body.count <= MessageSender.bodyMax else { throw Failure("\(place): a message may have 512 KiB") }
         guard let key = queue ?? (record.key ?? .empty).validString else { throw Failure("\(place): a routing key must be UTF-8") }
         let headers = record.headers.map { ($0.key, Json.optional($0.value?.string)) }
         var table = properties.map { ($0.key, Json.string($0.value)) } + (headers.isEmpty ? [] : [("headers", .object(headers))])

@@ -29,10 +29,6 @@ extension Session {
         do throws(ClientError) {
             return try manage(call)
         } catch {
-            // AMQP refuses some things to everybody, such as names with `amq.`: no access rule of Kafka mends that.
-            if case .refused(.clusterAuthorizationFailed, let reason) = error, !reason.contains("the definitions of AMQP") {
-                throw Failure(reason.printable)
-            }
             var failure = Failure(error)
             // The reason says all; the code is only Kafka's nearest one.
             if case .refused(let code, let reason) = error, [.invalidRequest, .resourceNotFound].contains(code) {

@@ -28,7 +28,8 @@ services:
       - |
         until /opt/kafka/bin/kafka-topics.sh --bootstrap-server kafka-1:19092 --list; do sleep 1; done
         for topic in orders payments; do
-          /opt/kafka/bin/kafka-topics.sh --bootstrap-server kafka-1:19092 --create --if-not-exists --topic "$$topic" \
-            --replication-factor 3 --partitions 6 --config min.insync.replicas=2
+          # Two nodes answer before the third has registered.
+          until /opt/kafka/bin/kafka-topics.sh --bootstrap-server kafka-1:19092 --create --if-not-exists --topic "$$topic" \
+            --replication-factor 3 --partitions 6 --config min.insync.replicas=2; do sleep 1; done
         done
 x-test: {brokers: "kafka-1:19092,kafka-2:19092", topics: [orders, payments]}
