@@ -420,3 +420,15 @@ def test_a_worker_of_celery_runs_a_task_and_answers_a_ping(amqp, tmp_path):
     finally:
         worker.kill()
         worker.wait()
+
+
+def test_kombu_raises_the_prefetch_of_its_consumer_as_celery_does_for_jobs_that_wait(amqp, channel):
+    publish(channel, declare(channel, "q"), "a", "b", "c")
+    with kombu.Connection(amqp.url) as connection:
+        own, held = connection.channel(), []
+        own.basic_qos(0, 1, False)
+        own.basic_consume("q", callback=held.append)
+        connection.drain_events(timeout=30)
+        own.basic_qos(0, 2, False)
+        connection.drain_events(timeout=30)
+        assert len(held) == 2 and count(channel, "q") == 1

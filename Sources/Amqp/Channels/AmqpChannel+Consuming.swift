@@ -14,8 +14,9 @@ extension AmqpChannel {
         guard size == 0 else { throw AmqpError(.notImplemented, "prefetch_size!=0 (\(size))") }
         if isGlobal { prefetch.all = count } else { prefetch.each = count }
         respond(to: method)
-        guard isGlobal else { return }
+        guard isGlobal || client.terms.changesPrefetch else { return }
         for consumer in consumers.values.sorted(by: { $0.terms.id < $1.terms.id }) {
+            if !isGlobal { consumer.ownPrefetch = count }
             consumer.applyPrefetch()
             consumer.handle.send(.limit(consumer: consumer.terms.id, prefetch: consumer.terms.prefetch))
         }

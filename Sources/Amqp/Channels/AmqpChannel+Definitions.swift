@@ -153,7 +153,11 @@ extension AmqpChannel {
                     "\(Title.queue(declaration.name, in: declaration.host)) needs the topic \(declaration.topic), which is something else:"
                         + " delete that, or choose another name")
             }
-            if settings.kind != .stream { try requireShareGroups() }
+            if settings.kind != .stream {
+                try requireShareGroups()
+                // So the first message need not wait for it.
+                host.groups.states.createTopicIfMissing()
+            }
             return DefinitionChange(creating: declaration, settings)
         }
         var (change, table) = (DefinitionChange(), declaration.table)

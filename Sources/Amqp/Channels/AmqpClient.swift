@@ -20,6 +20,9 @@ struct ClientTerms: Sendable {
     var takesCancels = false
     /// It understands connection.blocked.
     var takesBlocks = false
+    /// It expects that a prefetch counts for the consumers which its channel has already, as kombu does at every broker but RabbitMQ. Celery
+    /// raises it for each job that waits for its time.
+    var changesPrefetch = false
     /// Its messages may name any user.
     var isImpersonator = false
     /// It only carries messages to another queue: what it gives back was not delivered.

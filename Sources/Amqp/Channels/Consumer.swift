@@ -15,7 +15,7 @@ final class Consumer {
     /// As the next leader shall know it.
     var terms: ConsumerTerms
     /// Deliveries that it may hold, whatever its channel may; 0 for any number.
-    private let ownPrefetch: Int
+    var ownPrefetch: Int
     /// The values of `x-stream-filter-value` that it gets; empty for all messages.
     private var filter: [FieldValue] = []
     private var takesUnfiltered = false

@@ -91,6 +91,7 @@ struct Handshake {
         }
         (terms.takesCancels, terms.takesBlocks) = (has("consumer_cancel_notify"), has("connection.blocked"))
         takesErrors = has("authentication_failure_close")
+        terms.changesPrefetch = properties["product"]?.string == "py-amqp"
         self.properties = properties.summary + ["capabilities": .table(properties["capabilities"]?.table?.summary ?? [:])]
         let said = (["connection_name", "product", "version"] as [Name]).map { properties[$0]?.name?.description ?? "" }
         software = ClientSoftware(clientId: said[0], name: said[1], version: said[2])

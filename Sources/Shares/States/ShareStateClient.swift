@@ -40,12 +40,15 @@ package final class ShareStateClient {
     /// The topic of the states; nil if there is none.
     var topic: TopicView? { context.view.topic(CoordinatorTopic.shares.name) }
 
+    package func createTopicIfMissing() {
+        guard topic == nil, !isCreatingTopic else { return }
+        isCreatingTopic = true
+        CoordinatorTopic.shares.createIfMissing(context) { [weak self] in self?.isCreatingTopic = false }
+    }
+
     /// The broker that coordinates the state of `key`; nil while there is none. The first call makes the topic of the states.
     fileprivate func coordinator(of key: SharePartitionKey) -> NodeId? {
-        if topic == nil, !isCreatingTopic {
-            isCreatingTopic = true
-            CoordinatorTopic.shares.createIfMissing(context) { [weak self] in self?.isCreatingTopic = false }
-        }
+        createTopicIfMissing()
         return context.peers.coordinator(of: key.description, in: .shares)
     }
 
