@@ -4,7 +4,7 @@
 import Authorization
 import Basics
 import ClusterImage
-import Controller
+import Configuration
 import Metadata
 import Replicas
 import Serving

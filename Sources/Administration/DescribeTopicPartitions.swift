@@ -3,7 +3,7 @@
 
 import Basics
 import ClusterImage
-import Controller
+import Configuration
 import Replicas
 import Serving
 import WireProtocol

@@ -11,30 +11,32 @@ package struct SharedDictionary<Key: Hashable & Sendable, Value: Sendable>: Sequ
 
     /// Their number is a power of two.
     @usableFromInline var parts: [[Key: Value]] = [[:]]
-    package private(set) var count = 0
+    @usableFromInline var storedCount = 0
 
     package init() {}
 
+    package var count: Int { storedCount }
     package var isEmpty: Bool { count == 0 }
-    package var keys: some Sequence<Key> { parts.lazy.flatMap(\.keys) }
-    package var values: some Sequence<Value> { parts.lazy.flatMap(\.values) }
+    package var keys: some Sequence<Key> { parts.lazy.flatMap { $0.keys } }
+    package var values: some Sequence<Value> { parts.lazy.flatMap { $0.values } }
 
     @inlinable func part(of key: Key) -> Int { parts.count == 1 ? 0 : key.hashValue & (parts.count - 1) }
 
     @usableFromInline
     package subscript(key: Key) -> Value? {
         @inlinable get { parts[part(of: key)][key] }
-        _modify {
+        @inlinable _modify {
             let part = part(of: key)
             let before = parts[part].count
             defer {
-                count += parts[part].count - before
-                if count > 4 * parts.count * parts.count { split() }
+                storedCount += parts[part].count - before
+                if storedCount > 4 * parts.count * parts.count { split() }
             }
             yield &parts[part][key]
         }
     }
 
+    @inlinable
     package subscript(key: Key, default value: @autoclosure () -> Value) -> Value {
         get { self[key] ?? value() }
         _modify {
@@ -50,11 +52,11 @@ package struct SharedDictionary<Key: Hashable & Sendable, Value: Sendable>: Sequ
         let part = part(of: key)
         // A part without the key is not copied.
         guard parts[part][key] != nil else { return nil }
-        count -= 1
+        storedCount -= 1
         return parts[part].removeValue(forKey: key)
     }
 
-    private mutating func split() {
+    @inlinable mutating func split() {
         let all = parts
         parts = Array(repeating: [:], count: 2 * all.count)
         for (key, value) in all.joined() { parts[part(of: key)][key] = value }

@@ -24,7 +24,11 @@ package struct ByteSlice: Sendable {
     package init(_ bytes: some Collection<UInt8>) {
         let memory = Memory(capacity: bytes.count)
         unsafe memory.withMutableBytes(in: 0..<bytes.count) { target in
-            unsafe target.copyBytes(from: bytes)
+            // `copyBytes` takes one byte after the other.
+            let copied: Void? = bytes.withContiguousStorageIfAvailable {
+                unsafe target.copyMemory(from: UnsafeRawBufferPointer($0))
+            }
+            if copied == nil { unsafe target.copyBytes(from: bytes) }
         }
         self.init(memory, offset: 0, count: bytes.count)
     }

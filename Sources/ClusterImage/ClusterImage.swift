@@ -141,8 +141,7 @@ package struct ClusterImage: Sendable, Equatable {
     }
 
     private mutating func changePartition(_ topicId: Uuid, _ index: Int32, _ change: (inout PartitionImage?) -> Void) {
-        guard topics[topicId] != nil else { return }
-        var partition = topics[topicId]?.partitions[index]
+        guard var partition = topics[topicId].map({ $0.partitions[index] }) else { return }
         let before = partition?.replicas ?? []
         change(&partition)
         topics[topicId]?.partitions[index] = partition
@@ -193,7 +192,7 @@ package struct ClusterImage: Sendable, Equatable {
         guard let kind = ConfigurationResource.Kind(rawValue: record.resourceType) else { return }
         let resource = ConfigurationResource(kind, record.resourceName)
         configurations[resource, default: [:]][record.name] = record.value
-        if configurations[resource]?.isEmpty ?? false { configurations[resource] = nil }
+        if record.value == nil, configurations[resource]?.isEmpty ?? false { configurations[resource] = nil }
     }
 
     /// The key of a credential in `securityRecords`. Swift takes two strings for equal if only one of them writes an accent as a

@@ -4,7 +4,7 @@
 package import Basics
 package import Bytes
 import ClusterImage
-import Controller
+import Configuration
 import Environment
 package import Log
 import Metadata

@@ -4,7 +4,7 @@ import Basics
 import Configuration
 
 struct QueueSettings {
-    enum Kind: String {
+    enum Kind: String, CaseIterable {
         case classic, quorum, stream
 
         /// The arguments that queues of this kind have. They must be equal when a queue is declared again.
@@ -16,10 +16,11 @@ struct QueueSettings {
             ] + (self == .classic ? ["x-max-priority"] : ["x-delivery-limit", "x-dead-letter-strategy"])
         }
 
-        /// Those that only other kinds have.
-        fileprivate var foreignArguments: [Name] {
-            [Kind.classic, .quorum, .stream].flatMap(\.arguments).filter { !arguments.contains($0) }
-        }
+        /// For each kind those that only others have.
+        fileprivate static let foreignArguments = Dictionary(
+            uniqueKeysWithValues: allCases.map { kind in
+                (kind, allCases.flatMap(\.arguments).filter { !kind.arguments.contains($0) })
+            })
     }
 
     /// What happens to a message for a full queue.
@@ -51,7 +52,7 @@ struct QueueSettings {
     init(_ declaration: QueueDeclaration, isNamed: Bool) throws(AmqpError) {
         let given = Arguments(declaration: declaration)
         kind = try given.kind(isNamed: isNamed)
-        if let foreign = kind.foreignArguments.first(where: { declaration.arguments[$0] != nil }) {
+        if let foreign = Kind.foreignArguments[kind]?.first(where: { declaration.arguments[$0] != nil }) {
             throw AmqpError(
                 .preconditionFailed,
                 "invalid arg '\(foreign)' for \(Title.queue(declaration.name, in: declaration.host)) of queue type rabbit_\(kind)_queue"

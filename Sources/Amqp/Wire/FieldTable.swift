@@ -7,7 +7,11 @@ package import Bytes
 package struct Name: Hashable, Sendable, ExpressibleByStringLiteral, CustomStringConvertible {
     package let bytes: [UInt8]
 
-    package init(_ bytes: some Sequence<UInt8>) { self.bytes = Array(bytes.prefix(255)) }
+    package init(_ bytes: some Sequence<UInt8>) {
+        let all = Array(bytes)
+        self.bytes = all.count <= 255 ? all : Array(all[..<255])
+    }
+
     init(_ slice: ByteSlice) { bytes = slice.prefix(255).array }
     package init(stringLiteral text: String) { self.init(text.utf8) }
 

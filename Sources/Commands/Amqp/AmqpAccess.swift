@@ -92,7 +92,7 @@ enum AmqpAccess {
         options: [CommandSpec.hostOption, OptionSpec("--exchange", value: "NAME", "Set topic rights at this exchange.")],
         examples: [
             ("martlet amqp rights set alice '.*' '.*' '.*'", "let alice do everything in /"),
-            (#"martlet amqp rights set alice --exchange amq.topic '^eu\.' '.*'"#, "let her publish there only with such keys"),
+            (#"martlet amqp rights set alice --exchange amq.topic '^eu\.' '.*'"#, "allow her to publish there only with such keys"),
         ]
     ) { arguments in
         let exchange = arguments.value("--exchange").map { [("exchange", Json.string($0))] }

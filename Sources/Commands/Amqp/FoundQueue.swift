@@ -4,7 +4,7 @@
 import Basics
 import Bytes
 import Client
-import Controller
+import Configuration
 import WireProtocol
 
 struct FoundQueue {

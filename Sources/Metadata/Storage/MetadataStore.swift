@@ -9,6 +9,7 @@
 package import Basics
 import Bytes
 package import ClusterImage
+import Configuration
 import Controller
 package import Environment
 package import Log

@@ -26,10 +26,10 @@ package enum TopicName {
             : "'\(name)' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'"
     }
 
-    static func mayCollide(_ name: String) -> Bool { name.utf8.contains { $0 == 0x2e || $0 == 0x5f } }
+    package static func mayCollide(_ name: String) -> Bool { name.utf8.contains { $0 == 0x2e || $0 == 0x5f } }
 
     /// Whether two names are equal after dots are replaced by underscores.
-    static func collide(_ left: String, _ right: String) -> Bool {
+    package static func collide(_ left: String, _ right: String) -> Bool {
         left.utf8.count == right.utf8.count
             && left.utf8.elementsEqual(right.utf8) { ($0 == 0x2e ? 0x5f : $0) == ($1 == 0x2e ? 0x5f : $1) }
     }
