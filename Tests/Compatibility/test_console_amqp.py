@@ -79,7 +79,7 @@ def test_every_screen_opens_and_texts_of_users_stay_texts(office, browser):  # n
         "queue-move?name=jobs": "To the queue", "queue-purge?name=jobs": "7 ready messages", "exchanges": MARKUP,
         "exchange" + odd: MARKUP, "exchange?name=amq.default": "parked", "exchange-publish?name=events": "Routing key",
         "exchange-bind?name=events": "Its name", "amqp-connections": MARKUP, "amqp-channels": "confirm",
-        "queue-messages" + odd: "redelivered",
+        "queue-messages" + odd: "puts them back",
     }
     pictures = os.environ.get("CONSOLE_PICTURES")
 

@@ -345,3 +345,19 @@ def test_the_metrics_have_the_names_of_both_and_keep_texts_as_texts(amqp):
             capture_output=True)
         # 3: a name is not as promtool wants it, but the page is sound.
         assert checked.returncode in ([0] if path == "/metrics" else [0, 3]), checked.stderr
+
+
+def test_commands_take_no_message_that_was_not_named(amqp, api):
+    channel = connect(amqp).channel()
+    channel.confirm_delivery()
+    channel.queue_declare("orders", durable=True, arguments={"x-queue-type": "quorum", "x-delivery-limit": 0})
+    publish(channel, "orders", "held", "ready")
+    channel.basic_get("orders")
+    for _ in range(2):
+        assert martlet(amqp, "queue", "get", "orders", "--requeue").stdout == "ready\n"
+    martlet(amqp, "queue", "delete", "queue.orders", "--if-exists", "-y")
+    assert "the topic of the queue 'orders'" in martlet(amqp, "queue", "purge", "queue.orders", "-y", check=False).stderr
+    assert api.length("orders") == (1, 1)
+    martlet(amqp, "queue", "purge", "orders", "-y")
+    assert api.length("orders") == (0, 1)
+    assert "keeps its password" in martlet(amqp, "amqp", "user", "set", "guest", "--no-password", check=False).stderr

@@ -16,7 +16,7 @@ extension AmqpChannel {
         respond(to: method)
         guard isGlobal || client.terms.changesPrefetch else { return }
         for consumer in consumers.values.sorted(by: { $0.terms.id < $1.terms.id }) {
-            if !isGlobal { consumer.ownPrefetch = count }
+            if !isGlobal, count > 0 || !consumer.isOfStream { consumer.ownPrefetch = count }
             consumer.applyPrefetch()
             consumer.handle.send(.limit(consumer: consumer.terms.id, prefetch: consumer.terms.prefetch))
         }
@@ -253,7 +253,7 @@ extension AmqpChannel {
 
     func finish(_ deliveries: [Delivery], _ outcome: Acknowledgement.Outcome) {
         let disposition: Disposition =
-            outcome == .done ? .done : outcome == .rejected ? .rejected : client.terms.isMover ? .unsent : .requeued
+            outcome == .done ? .done : outcome == .rejected ? .rejected : client.terms.isCarrier ? .unsent : .requeued
         if outcome == .done { host.count(.acknowledged, deliveries.count) }
         for delivery in deliveries {
             if delivery.consumer != 0 { consumedCount -= 1 }

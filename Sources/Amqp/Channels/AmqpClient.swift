@@ -25,8 +25,8 @@ struct ClientTerms: Sendable {
     var changesPrefetch = false
     /// Its messages may name any user.
     var isImpersonator = false
-    /// It only carries messages to another queue: what it gives back was not delivered.
-    var isMover = false
+    /// It only carries messages to another queue, or to a person who looks at them: what it gives back was not delivered.
+    var isCarrier = false
     /// Nil for an errand of the management API.
     var origin: ClientOrigin?
 }

@@ -103,6 +103,13 @@ extension ApiCall {
 
     func putUser() throws {
         guard !names[0].isEmpty else { throw ManagementProblem.invalid("a user needs a name") }
+        // Programs send back the empty hash that they have read; a command means it.
+        if caller.name.isEmpty, query["imported"] == nil, body["password_hash"]?.string == "",
+            accounts.otherUsers.contains(names[0])
+        {
+            throw ManagementProblem.invalid(
+                "'\(names[0])' keeps its password: martlet user delete, or martlet.amqp.default.user, takes it away")
+        }
         var change = DefinitionChange()
         let key = DefinitionKey(.user, "", names[0])
         change.set(key.text, try definition(ofUser: names[0], body, keepsPassword: caller.name.isEmpty).text)

@@ -91,7 +91,9 @@ extension ApiCall {
         let (count, bytesMax) = (
             try body.number("count", else: 1, in: 0...Int.max), try body.number("truncate", else: .max, in: 0...Int.max)
         )
-        let (isBinary, errand) = (try body.text("encoding", else: "auto") == "base64", try openErrand())
+        let (isBinary, errand) = (
+            try body.text("encoding", else: "auto") == "base64", try openErrand(isCarrier: caller.name.isEmpty)
+        )
         try get(min(count, ApiCall.gottenMax), by: errand) { [self] messages in
             let rows = messages.map { message -> FieldTable in
                 let shown = Array(message.body.prefix(bytesMax))
@@ -120,13 +122,13 @@ extension ApiCall {
         }
         let count = try body.number("count", else: .max, in: 1...Int.max)
         try move(
-            count, to: destination, by: openErrand(isMover: true), movedCount: 0, until: host.loop.now + ApiCall.moveTime)
+            count, to: destination, by: openErrand(isCarrier: true), movedCount: 0, until: host.loop.now + ApiCall.moveTime)
     }
 
     /// A get finds nothing, too, while consumers hold as many messages as they may.
-    private func finishMove(_ movedCount: Int) throws {
+    private func finishMove(_ movedCount: Int, wanted: Int) throws {
         host.handle(of: try queue()).ask(.count) { [self] reply in
-            let left = if case .answered(let answer) = reply { answer.readyCount } else { 0 }
+            let left = if case .answered(let answer) = reply { min(wanted, answer.readyCount) } else { 1 }
             attempt {
                 guard movedCount > 0 || left == 0 else {
                     throw ManagementProblem.unavailable(
@@ -139,7 +141,7 @@ extension ApiCall {
 
     private func move(_ count: Int, to destination: Name, by errand: Errand, movedCount: Int, until end: Instant) throws {
         try get(min(count, ApiCall.movedPerStep), by: errand) { [self] messages in
-            guard let last = messages.last else { return try finishMove(movedCount) }
+            guard let last = messages.last else { return try finishMove(movedCount, wanted: count) }
             let publications = messages.map { message in
                 var properties = message.properties
                 // These would send it to other queues again, and count returns that the new queue has not seen.

@@ -28,6 +28,7 @@ extension ApiCall {
         var object =
             queue.declaration.table + [
                 "exclusive": .bool(queue.declaration.isExclusive), "type": .text(queue.declared.kind.rawValue),
+                "declared_by_amqp": .bool(queue.wasDeclared),
                 "state": .text(figures == nil ? "down" : "running"), "policy": .optional(queue.policies.usual),
                 "operator_policy": .optional(queue.policies.ofOperator),
                 "effective_policy_definition": .table(home.policyDefinition(of: queue)),

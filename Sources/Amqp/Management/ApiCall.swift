@@ -163,10 +163,10 @@ final class ApiCall {
     // MARK: Acting
 
     /// Returns a channel of the caller in the virtual host of the path. It ends with the response.
-    func openErrand(isMover: Bool = false) throws -> Errand {
+    func openErrand(isCarrier: Bool = false) throws -> Errand {
         var terms = ClientTerms(user: caller.name, virtualHost: try virtualHost().name, isTrusted: caller.isTrusted)
-        terms.isMover = isMover
-        terms.isImpersonator = isMover || caller.name.isEmpty || caller.tags.contains("impersonator")
+        terms.isCarrier = isCarrier
+        terms.isImpersonator = isCarrier || caller.name.isEmpty || caller.tags.contains("impersonator")
         if let error = accounts.admissionError(terms) { throw error }
         let made = Errand(terms, host) { self.finish(.failure(.of($0))) }
         let timer = host.after(ApiCall.errandTime) {

@@ -159,6 +159,9 @@ final class Import {
                 step.body.without("password", "password_hash"), "it keeps the password that it has here"
             )
         }
+        if call.accounts.isDefault(name), step.body["password_hash"]?.string == "" {
+            step.note = "it is the default user, and keeps its password: martlet.amqp.default.user turns it off"
+        }
         try planStored(&step, DefinitionKey(.user, "", name), at: "users")
     }
 
@@ -251,7 +254,9 @@ final class Import {
             nextIndex += 1
             guard step.action == .create || step.action == .change else { continue }
             runningCount += 1
-            ApiCall(step.method, body: step.body, by: ApiUser(mayChange: true), call.host).start(step.path.map(\.bytes)) {
+            ApiCall(step.method, query: ["imported": "true"], body: step.body, by: ApiUser(mayChange: true), call.host).start(
+                step.path.map(\.bytes)
+            ) {
                 [self] result in
                 if case .failure(let problem) = result { (steps[index].action, steps[index].note) = (.fail, problem.reason) }
                 call.host.after(.zero) { [self] in

@@ -107,7 +107,8 @@ package enum ExchangeCommand {
         examples: [("martlet exchange delete orders -y", "delete an exchange without confirmation")]
     ) { arguments in
         _ = try arguments.required(0, "EXCHANGE")
-        try arguments.confirm("Delete \(arguments.positional.joined(separator: ", ").printable) with all bindings?")
+        try arguments.confirm(
+            "Delete \(arguments.positional.joined(separator: ", ").printable)\(arguments.inHost) with all bindings?")
         let session = try Session(arguments)
         for name in arguments.positional {
             let path = ["exchanges", arguments.virtualHost, pathName(name)]

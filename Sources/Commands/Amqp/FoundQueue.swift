@@ -29,21 +29,26 @@ struct FoundQueue {
         ]
     }
 
-    /// Returns the queue of this name in the virtual host of `-p`. In `/` it may be the name of its topic, too.
-    static func find(_ name: String, _ arguments: Arguments, _ session: Session) throws -> FoundQueue? {
+    /// Returns the queue of this name in the virtual host of `-p`. Unless `isExact`, in `/` it may be the name of its topic, too.
+    static func find(_ name: String, _ arguments: Arguments, _ session: Session, isExact: Bool) throws -> FoundQueue? {
         let isUsualHost = arguments.virtualHost == "/"
         let topics = [QueueReport.prefix + name, name].filter { isUsualHost && TopicName.validationError(for: $0) == nil }
         let found = try logs(among: topics, session)
         if let log = found.first(where: { $0.name == QueueReport.prefix + name }) { return FoundQueue(log: log) }
         let path = ["queues", arguments.virtualHost, name]
         let definition = topics.isEmpty ? try session.find(path) : try optionally { try session.find(path) }
-        guard let definition else { return found.first.map { FoundQueue(log: $0) } }
+        guard let definition else { return isExact ? nil : found.first.map { FoundQueue(log: $0) } }
         let own = definition["type"]?.text == "stream" ? nil : definition["topic"]?.text
         return FoundQueue(log: try logs(among: own.map { [$0] } ?? [], session).first, definition: definition)
     }
 
-    static func require(_ name: String, _ arguments: Arguments, _ session: Session) throws -> FoundQueue {
-        if let queue = try find(name, arguments, session) { return queue }
+    /// What takes messages away `isExact`: `queue.orders` may be the name of a queue, and that of the topic of another one.
+    static func require(_ name: String, _ arguments: Arguments, _ session: Session, isExact: Bool = false) throws -> FoundQueue {
+        if let queue = try find(name, arguments, session, isExact: isExact) { return queue }
+        if isExact, let other = try find(name, arguments, session, isExact: false) {
+            throw Failure(
+                "there is no queue '\(name.printable)'; that is the topic of the queue '\(other.name.printable)'", .notFound)
+        }
         let host = arguments.virtualHost
         guard host != "/" else {
             throw Failure(
@@ -94,7 +99,7 @@ struct FoundQueue {
         do {
             return try request()
         } catch let failure as Failure {
-            guard case .refused = failure.cause else { throw failure }
+            guard case .refused(let code, _) = failure.cause, code != .requestTimedOut else { throw failure }
             return nil
         }
     }

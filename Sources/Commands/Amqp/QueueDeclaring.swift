@@ -3,6 +3,7 @@
 import Basics
 import Bytes
 import Client
+import Configuration
 import WireProtocol
 
 enum QueueDeclaring {
@@ -29,13 +30,14 @@ enum QueueDeclaring {
     @Sendable private static func run(_ arguments: Arguments) throws -> Int32 {
         _ = try arguments.required(0, "QUEUE")
         let own = options.map { $0.names[0] }.first(where: arguments.has)
+        let areTopics = arguments.positional.allSatisfy { TopicName.validationError(for: $0) == nil }
         let other = QueueCreation.spec.options.map { $0.names[0] }.first {
-            arguments.has($0) && ($0 != "--if-not-exists" || own == nil)
+            arguments.has($0) && ($0 != "--if-not-exists" || own == nil && areTopics)
         }
         if let own, let other {
             throw UsageError(description: "\(other) does not go with \(own); use --arg, such as --arg x-max-length=1000")
         }
-        guard other == nil, own != nil || !arguments.positional.contains(where: { $0.hasPrefix(QueueReport.prefix) }) else {
+        guard other == nil else {
             return try QueueCreation(arguments).run()
         }
         var table = try arguments.amqpArguments()

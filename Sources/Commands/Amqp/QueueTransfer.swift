@@ -46,8 +46,9 @@ enum QueueTransfer {
         let output = Output()
         var (takenCount, hasMore) = (0, true)
         while takenCount < count, hasMore {
+            // A message is done before it is printed, so that only one is lost if that fails.
             let fields: [(String, Json)] = [
-                ("count", .int(count - takenCount)), ("ackmode", .string(keeps ? "ack_requeue_true" : "ack_requeue_false")),
+                ("count", .int(keeps ? count : 1)), ("ackmode", .string(keeps ? "ack_requeue_true" : "ack_requeue_false")),
             ]
             let messages = try session.send(.post, queue.path + ["get"], fields).items
             for message in messages {

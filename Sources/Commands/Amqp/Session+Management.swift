@@ -51,6 +51,8 @@ extension CommandSpec {
 
 extension Arguments {
     var virtualHost: String { value("-p") ?? "/" }
+    /// For a question that names a queue or an exchange.
+    var inHost: String { " in the virtual host \(virtualHost.printable)" }
 
     /// The part of a path that narrows a list to the virtual host of `-p`.
     var chosenHost: [String] { Array(all("-p").suffix(1)) }

@@ -54,7 +54,7 @@ package enum QueueCommand {
     private static let get = CommandSpec(
         name: "get", summary: "Take messages out of a queue, and print them.", arguments: "QUEUE",
         details: """
-            The messages are done then. With --requeue they go back to their places, marked as redelivered, which counts as a try; -o json
+            The messages are done then. With --requeue they stay at their places, as they were; -o json
             has their properties of AMQP then. martlet consume queue.NAME prints them without taking them.
             """,
         options: [
@@ -69,7 +69,7 @@ package enum QueueCommand {
 
     private static let purge = CommandSpec(
         name: "purge", summary: "Delete all messages of a queue.", arguments: "QUEUE",
-        details: "Those that workers hold go, too, unless the queue is temporary. Dead letters stay.",
+        details: "Those that workers hold stay in a queue of AMQP, and go, too, in one of martlet queue create. Dead letters stay.",
         options: [CommandSpec.hostOption, CommandSpec.yesOption],
         examples: [("martlet queue purge jobs -y", "empty the queue")], run: runPurge)
 
@@ -81,8 +81,8 @@ package enum QueueCommand {
         examples: [("martlet queue delete jobs -y", "delete a queue without confirmation")], run: runDelete)
 
     /// The queue of the only argument, with its report.
-    private static func queue(_ arguments: Arguments, _ session: Session) throws -> FoundQueue {
-        var queue = try FoundQueue.require(arguments.only("QUEUE"), arguments, session)
+    private static func queue(_ arguments: Arguments, _ session: Session, isExact: Bool = false) throws -> FoundQueue {
+        var queue = try FoundQueue.require(arguments.only("QUEUE"), arguments, session, isExact: isExact)
         try queue.fetchReport(session)
         return queue
     }
@@ -171,7 +171,7 @@ package enum QueueCommand {
 
     @Sendable private static func runGet(_ arguments: Arguments) throws -> Int32 {
         let (wanted, session) = (try arguments.int("-n", in: 1...Int.max) ?? 1, try Session(arguments))
-        var queue = try queue(arguments, session)
+        var queue = try queue(arguments, session, isExact: true)
         guard !queue.isStream else {
             throw Failure("a stream keeps its messages; martlet consume \(queue.topic ?? "") --offset start -e prints them")
         }
@@ -189,14 +189,17 @@ package enum QueueCommand {
 
     @Sendable private static func runPurge(_ arguments: Arguments) throws -> Int32 {
         let session = try Session(arguments)
-        let queue = try queue(arguments, session)
+        var queue = try queue(arguments, session, isExact: true)
+        try queue.fetchDefinition(session)
         guard !queue.isStream else {
             throw Failure("a stream keeps its messages; martlet topic delete-records \(queue.topic ?? "") deletes some")
         }
         let held = queue.report?.records.map { "\($0.waiting + $0.available + $0.acquired + $0.delayed)" }
-        let count = (queue.log == nil ? queue.definition?["messages_ready"]?.text : held) ?? "all"
-        try arguments.confirm("Delete \(count) messages of queue \(queue.name.printable)?")
-        if let topic = queue.log?.name {
+        let keepsHeld = if case .bool(true) = queue.definition?["declared_by_amqp"] { true } else { false }
+        let count = (keepsHeld ? queue.definition?["messages_ready"]?.text : held) ?? "all"
+        let extent = keepsHeld ? "" : ", also those that workers hold"
+        try arguments.confirm("Delete \(count) messages of queue \(queue.name.printable)\(arguments.inHost)\(extent)?")
+        if !keepsHeld, let topic = queue.log?.name {
             let all = [(TopicPartition(topic, 0), Offset(-1))]
             let outcomes: [FoundOffset] = try session.admin { $0.deleteRecords(all, completion: $1) }
             if let error = outcomes.first?.error { throw Failure(error) }
@@ -210,11 +213,12 @@ package enum QueueCommand {
     @Sendable private static func runDelete(_ arguments: Arguments) throws -> Int32 {
         _ = try arguments.required(0, "QUEUE")
         try arguments.confirm(
-            "Delete \(arguments.positional.joined(separator: ", ").printable) with all messages and dead letters?")
+            "Delete \(arguments.positional.joined(separator: ", ").printable)\(arguments.inHost) with all messages and dead letters?"
+        )
         let session = try Session(arguments)
         for name in arguments.positional {
-            let find = arguments.has("--if-exists") ? FoundQueue.find : { try FoundQueue.require($0, $1, $2) }
-            guard let queue = try find(name, arguments, session) else { continue }
+            let find = arguments.has("--if-exists") ? FoundQueue.find : { try FoundQueue.require($0, $1, $2, isExact: $3) }
+            guard let queue = try find(name, arguments, session, true) else { continue }
             if let topic = queue.log?.name { try deleteLog(topic, session) } else { try session.send(.delete, queue.path) }
             session.printDiagnostic("deleted queue \(queue.name.printable)")
         }

@@ -29,8 +29,7 @@ enum QueueForms {
         }
         let count = visit.form?["count"] ?? "1"
         let body: Html = """
-            <p>This takes the first messages as a consumer does, and puts them back. That marks them as redelivered, and
-            counts for a limit of deliveries.</p>
+            <p>This takes the first messages as a consumer does, and puts them back. That does not count as a delivery.</p>
             <form method="post" class="bar">\(Layout.token(visit.person))
             \(Field(title: "How many", name: "count", value: count, more: " required inputmode=\"numeric\"").html)
             <button>Get messages and put them back</button>
