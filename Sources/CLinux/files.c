@@ -65,13 +65,17 @@ int martlet_remove(const char *path) {
     return outcome(rmdir(path));
 }
 
-int martlet_lock(int descriptor) {
+static int set_lock(int descriptor, short type) {
     struct flock lock;
     memset(&lock, 0, sizeof lock);
-    lock.l_type = F_WRLCK;
+    lock.l_type = type;
     lock.l_whence = SEEK_SET;
     return outcome(fcntl(descriptor, F_OFD_SETLK, &lock));
 }
+
+int martlet_lock(int descriptor) { return set_lock(descriptor, F_WRLCK); }
+
+int martlet_unlock(int descriptor) { return set_lock(descriptor, F_UNLCK); }
 
 int martlet_space(const char *path, int64_t *total, int64_t *free) {
     struct statvfs found;

@@ -27,6 +27,7 @@ int martlet_remove(const char *path);
 /// Locks the whole file for writing until this descriptor is closed (F_OFD_SETLK). It excludes other descriptors of this process,
 /// and other processes with POSIX locks, such as Kafka.
 int martlet_lock(int descriptor);
+int martlet_unlock(int descriptor);
 int martlet_space(const char *path, int64_t *total, int64_t *free);
 
 intptr_t martlet_read_at(int descriptor, void *target, size_t count, int64_t position);

@@ -126,11 +126,14 @@ package struct RealFileSystem: FileSystem {
     }
 }
 
-/// The open lock file. The kernel releases the lock when it is closed.
+/// The open lock file. To close it would not release the lock while a child process, between its start and its program, has a copy of the
+/// descriptor.
 private final class HeldLock: FileLock {
     private let file: Descriptor
 
     init(_ file: Descriptor) { self.file = file }
+
+    deinit { _ = martlet_unlock(file.raw) }
 }
 
 /// The disk of a directory. It stays open, since the kernel reports a failed write once to each open descriptor.
