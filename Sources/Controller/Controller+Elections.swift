@@ -85,10 +85,15 @@ extension Controller {
         where isAffected: (PartitionImage) -> Bool
     ) -> [VersionedRecord] {
         var records: [VersionedRecord] = []
+        // Thousands of topics have the same few values.
+        var known: [[String?]: ChangeRules] = [:]
         for topic in image.topics.values.sorted(by: { $0.id < $1.id }) {
             let affected = topic.partitions.filter { isAffected($0.value) }.sorted { $0.key < $1.key }
             guard !affected.isEmpty else { continue }
-            let rules = rules(for: topic)
+            let own = image.configuration(.topic, topic.name)
+            let values = [own["min.insync.replicas"], own["unclean.leader.election.enable"]]
+            let rules = known[values] ?? rules(for: topic)
+            known[values] = rules
             for (index, partition) in affected {
                 guard records.count < limit else { return records }
                 var change = change(of: partition, rules, broker)

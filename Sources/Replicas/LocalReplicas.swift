@@ -140,16 +140,21 @@ package final class LocalReplicas: Sendable {
         retire(ids.sorted().filter { image.topics[$0] == nil }.compactMap { byId.removeValue(forKey: $0) })
         if isFirstWithRegistration { renameStrayReplicas(image) }
         retireQuarantined(image)
+        // A broker that comes or goes changes many partitions, and no settings.
+        let keepsSettings = ids.count > 100 && image.configurations.changedKeys(since: before.image.configurations).isEmpty
         for id in ids.sorted() {
             guard let topic = image.topics[id] else { continue }
-            byId[id] = updateTopic(topic, before: before.byId[id], image: image)
+            let former = before.byId[id]
+            let configuration = (keepsSettings ? former?.configuration : nil) ?? configuration(of: topic, image)
+            byId[id] = updateTopic(topic, configuration, before: former, image: image)
         }
         if isFirstWithRegistration { state.withLock { $0.ignored = [:] } }
         return ClusterView(image: image, after: before, byId: byId, changed: ids, own: image.brokers[localId] ?? before.localBroker)
     }
 
-    private func updateTopic(_ topic: TopicImage, before: TopicView?, image: ClusterImage) -> TopicView {
-        let configuration = configuration(of: topic, image)
+    private func updateTopic(_ topic: TopicImage, _ configuration: TopicConfiguration, before: TopicView?, image: ClusterImage)
+        -> TopicView
+    {
         loadIgnored(of: topic, image, configuration)
         retireReassigned(topic, before)
         create(topic, before: before)

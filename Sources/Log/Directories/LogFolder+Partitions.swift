@@ -54,8 +54,9 @@ extension LogFolder {
     static func topicId(in directory: String, _ fileSystem: any FileSystem) throws(StorageError) -> Uuid? {
         let path = directory + "/" + LogFolder.metadataName
         guard let text = try CheckpointFile.content(path, fileSystem)?.string else { return nil }
-        for line in text.split(separator: "\n") where line.hasPrefix("topic_id: ") {
-            return Uuid(String(line.dropFirst("topic_id: ".count)))
+        let key = "topic_id: ".utf8
+        for line in text.utf8.split(separator: UInt8(ascii: "\n")) where line.starts(with: key) {
+            return Uuid(String(Substring(line.dropFirst(key.count))))
         }
         throw .malformed(path: path, reason: "the line topic_id is missing")
     }

@@ -244,12 +244,14 @@ package final class LogFolder: Sendable {
     /// The offset below which one log was durable, without a read of the other checkpoints.
     package func readRecoveryPoint(of partition: TopicPartition) throws(StorageError) -> Offset? {
         var unreadable: [UnreadableCheckpoint] = []
-        return try read(LogFolder.recoveryPoints, &unreadable).offsets { _ in nil }[partition]
+        return try read(LogFolder.recoveryPoints, of: partition.topic, &unreadable).offsets[partition]
     }
 
-    private func read(_ name: String, _ unreadable: inout [UnreadableCheckpoint]) throws(StorageError) -> OffsetCheckpoint {
+    private func read(_ name: String, of topic: String? = nil, _ unreadable: inout [UnreadableCheckpoint]) throws(StorageError)
+        -> OffsetCheckpoint
+    {
         do throws(StorageError) {
-            return try OffsetCheckpoint(reading: path + "/" + name, fileSystem) ?? OffsetCheckpoint()
+            return try OffsetCheckpoint(reading: path + "/" + name, of: topic, fileSystem) ?? OffsetCheckpoint()
         } catch {
             try LogFolder.note(error, name, &unreadable)
             return OffsetCheckpoint()

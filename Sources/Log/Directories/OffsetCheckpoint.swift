@@ -42,22 +42,28 @@ package struct OffsetCheckpoint: Hashable, Sendable {
 
     private static let separator: Unicode.Scalar = ":"
 
-    /// Reads the checkpoint at `path`; nil if there is none. Throws `.malformed` if it cannot be read.
-    package init?(reading path: String, _ fileSystem: any FileSystem) throws(StorageError) {
+    /// Reads the checkpoint at `path`; nil if there is none. Throws `.malformed` if it cannot be read. With a `topic` it has only
+    /// the offsets of that one.
+    package init?(reading path: String, of topic: String? = nil, _ fileSystem: any FileSystem) throws(StorageError) {
         guard let entries = try CheckpointFile.read(path, fieldCount: 3, fileSystem) else { return nil }
         var offsets: [TopicPartition: Offset] = [:]
         var topicIds: [String: Uuid] = [:]
+        if topic == nil {
+            offsets.reserveCapacity(entries.count / 2)
+            topicIds.reserveCapacity(entries.count / 2)
+        }
         for entry in entries {
             guard let partition = Int32(entry[1]), let offset = Int64(entry[2]), SegmentFiles.bases.contains(Offset(offset)) else {
                 throw .malformed(path: path, reason: "an entry is not a partition and a possible offset")
             }
+            if let topic, !entry[0].utf8.elementsEqual(topic.utf8) { continue }
             if let (topic, id) = OffsetCheckpoint.topicId(in: entry[0]) {
                 topicIds[topic] = id
             } else {
                 offsets[TopicPartition(String(entry[0]), partition)] = Offset(offset)
             }
         }
-        self.init(offsets, topicIds: topicIds)
+        (self.offsets, self.topicIds) = (offsets, topicIds)
     }
 
     /// Splits `orders:81GDrX5ARUeXAvIvU88V0Q`; nil for the name of a topic.
