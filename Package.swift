@@ -47,9 +47,10 @@ let rooms: [String: [String]] = [
     "Operations": ["Replicas"],
     "Coordinators": ["Operations", "Groups", "Transactions"],
     "Shares": ["Coordinators", "Monitoring"],
+    "Delays": ["Operations", "Monitoring"],
     "Listeners": ["Monitoring"],
-    "Serving": ["Listeners", "Shares", "Telemetry"],
-    "Amqp": ["Listeners", "Shares"],
+    "Serving": ["Listeners", "Shares", "Delays", "Telemetry"],
+    "Amqp": ["Listeners", "Shares", "Delays"],
     "Administration": ["Serving", "Amqp"],
     "Broker": ["Administration"],
     "Console": ["Client", "Http", "Security", "Configuration"],
@@ -70,7 +71,7 @@ func dependencies(_ names: [String]) -> [Target.Dependency] {
 /// What no record passes on its way. `make run` does not optimize it, so that the first build takes half the time.
 let quickRooms: Set<String> = [
     "Access", "Admin", "Administration", "Amqp", "Authorization", "Broker", "Client", "ClusterImage", "Commands", "Configuration",
-    "Console", "Controller", "Coordination", "Coordinators", "Groups", "Http", "MartletClient", "Metadata", "Monitoring",
+    "Console", "Controller", "Coordination", "Coordinators", "Delays", "Groups", "Http", "MartletClient", "Metadata", "Monitoring",
     "Peers", "Quotas", "Raft", "Shares", "Telemetry", "Transactions", "Web", "martlet",
 ]
 let isQuick = Context.environment["MARTLET_QUICK"] != nil
@@ -195,6 +196,7 @@ let testTargets: [Target] = [
     tests("ConsoleTests", ["Console"]),
     tests("ControllerTests", ["Controller", "TestKit"], exclude: ["Transcripts"]),
     tests("CoordinationTests", ["Coordination"]),
+    tests("DelaysTests", ["Delays"]),
     tests("EnvironmentTests", ["Environment"]),
     tests("GroupsTests", ["Groups", "RecordedData", "TestKit"], exclude: ["Transcripts"]),
     tests("LogTests", ["Log", "Reactor", "RecordedData", "TestKit"]),

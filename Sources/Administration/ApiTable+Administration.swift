@@ -31,7 +31,7 @@ extension ApiTable {
         Api(type, isForwarded: true) { request, call in
             if let request = request as? IncrementalAlterConfigsRequest,
                 ConnectionChanges.handle(request, call) || LoggerLevels.change(request, call)
-                    || AmqpManagement.change(request, call)
+                    || AmqpManagement.change(request, call) || DelayExplanation.cancel(request, call)
             {
                 return
             }

@@ -9,6 +9,7 @@ import Basics
 import Bytes
 import ClusterImage
 import Configuration
+import Delays
 import Environment
 import Metadata
 import Monitoring
@@ -23,6 +24,7 @@ final class AmqpHost {
     private static let roundsPerTurn = 4
 
     let groups: LocalShareGroups
+    let delays: LoopDelays
     let context: LoopContext
     let node: NodeContext
     let nodeId: NodeId
@@ -35,6 +37,7 @@ final class AmqpHost {
     private(set) lazy var mailroom = Mailroom(self)
     private(set) lazy var leaders = QueueLeaders(self)
     private(set) lazy var surveys = Surveys(self)
+    private(set) lazy var delayed = DelayedMessages(self)
     /// For temporary queues and open transactions.
     let messageMemory: MemoryBudget
     /// For channels and consumers, beside the weight of the definitions.
@@ -63,8 +66,8 @@ final class AmqpHost {
     private var willStep = false
     private(set) var isClosed = false
 
-    init(_ groups: LocalShareGroups) {
-        (self.groups, context) = (groups, groups.context)
+    init(_ groups: LocalShareGroups, _ delays: LoopDelays) {
+        (self.groups, self.delays, context) = (groups, delays, groups.context)
         (node, nodeId, loop, logger) = (context.node, context.node.nodeId, context.loop, context.logger)
         (producerIds, lastSerial) = (ProducerIds(node, on: loop), max(0, node.wallClock.milliseconds) << 16)
         let (given, memory) = (node.configuration.int(NodeConfiguration.amqpQueueBytesKey), node.environment.memoryBytes)
@@ -250,7 +253,7 @@ final class AmqpHost {
 
     func countReceived(_ routed: RoutedMessage, isForConfirm: Bool) {
         count(.received)
-        count(.routed, routed.queues.count)
+        count(.routed, routed.route.queues.count)
         if isForConfirm { count(.receivedForConfirm) }
         let size = routed.message.body.count
         sizes.sizes[AmqpSample.sizeBounds.firstIndex { size <= $0 } ?? 0] += 1
@@ -281,6 +284,18 @@ final class AmqpHost {
         }
     }
 
+    /// Puts a message into its queues, and lets it wait at its delayed exchanges.
+    func publish(_ message: Message, by route: Route, then: @escaping (Fate) -> Void) {
+        guard !route.waits.isEmpty else { return publish(message, to: route.queues, then: then) }
+        var (remaining, worst) = (route.waits.count + 1, Fate.stored)
+        let finish = { (fate: Fate) in
+            (remaining, worst) = (remaining - 1, max(worst, fate))
+            if remaining == 0 { then(worst) }
+        }
+        for wait in route.waits { delayed.add(message, wait, then: finish) }
+        publish(message, to: route.queues, then: finish)
+    }
+
     /// Publishes the dead letter of a message. Without an exchange or a queue for it, it is dropped.
     func bury(_ message: Message, of queue: QueueDefinition, _ reason: DeadLetter.Reason, then: @escaping (Fate) -> Void) {
         guard let exchange = queue.settings.deadLetterExchange,
@@ -290,8 +305,9 @@ final class AmqpHost {
         else { return then(.stored) }
         count([.expired: .expired, .length: .overflowed, .rejected: .rejected][reason] ?? .returnedTooOften)
         queue.traffic(at: loop.now).deadLetterCount += 1
-        let targets = table.host(queue.declaration.host).route(from: exchange, letter.keys, properties, steps: &routingSteps)
-        publish(letter, to: targets.filter { !DeadLetter.wouldCircle(properties.headers ?? [:], to: $0.name) }, then: then)
+        var route = table.host(queue.declaration.host).route(from: exchange, letter.keys, properties, steps: &routingSteps)
+        route.queues.removeAll { DeadLetter.wouldCircle(properties.headers ?? [:], to: $0.name) }
+        publish(letter, by: route, then: then)
     }
 }
 

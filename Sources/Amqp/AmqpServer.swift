@@ -5,6 +5,7 @@ package import Basics
 import Bytes
 import ClusterImage
 import Configuration
+package import Delays
 import Environment
 package import Listeners
 package import Metadata
@@ -25,8 +26,8 @@ package final class AmqpServer: Sendable {
     var node: NodeContext { replicas.node }
 
     /// Call it inside the loop of the queues. A broker without listeners still serves the queues that it leads.
-    @Sendable package static func equip(_ groups: LocalShareGroups) {
-        if groups.context.node.configuration.isBroker { groups.otherProtocol = HostOnDemand(groups) }
+    @Sendable package static func equip(_ groups: LocalShareGroups, _ delays: LoopDelays) {
+        if groups.context.node.configuration.isBroker { groups.otherProtocol = HostOnDemand(groups, delays) }
     }
 
     /// Opens the listeners of `martlet.amqp.listeners`.
@@ -79,15 +80,20 @@ package final class AmqpServer: Sendable {
 /// Owner: the loop of the queues.
 private final class HostOnDemand: QueueProtocol {
     private unowned let groups: LocalShareGroups
+    private let delays: LoopDelays
     private var made: AmqpHost?
 
-    init(_ groups: LocalShareGroups) {
-        self.groups = groups
+    init(_ groups: LocalShareGroups, _ delays: LoopDelays) {
+        (self.groups, self.delays) = (groups, delays)
+        delays.router = { [weak self] batch, id, knownAt, then in
+            guard let self else { return then(.again) }
+            host.delayed.route(batch, of: id, knownAt: knownAt, then: then)
+        }
         if groups.context.view.image.hasAmqpDefinitions { _ = host }
     }
 
     var host: AmqpHost {
-        let host = made ?? AmqpHost(groups)
+        let host = made ?? AmqpHost(groups, delays)
         made = host
         return host
     }

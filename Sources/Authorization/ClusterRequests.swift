@@ -133,7 +133,8 @@ extension DescribeConfigsRequest: GuardedRequest {
     private static func need(_ type: Int8, _ name: String) -> (AccessOperation, Resource) {
         switch type {
         case metricsType, clientMetricsType, connectionsType, eventsType, rejectionsType: (.describe, .cluster)
-        case searchType: (.read, Resource(.topic, name))
+        case delayedType where name.isEmpty: (.describe, .cluster)
+        case searchType, delayedType: (.read, Resource(.topic, name))
         case groupHistoryType, shareRecordsType: (.describe, Resource(.group, name))
         default: (.describeConfigs, ConfigurationResource.guarded(type, name))
         }

@@ -4,6 +4,9 @@
 //     time       -1h (ago)   now   1700000000 (s)   1700000000000 (ms)   2026-11-21   2026-11-21T09:41:25[.123][Z|+02:00]
 
 package enum TimeExpression {
+    /// The delays that users of RocketMQ know as its levels, from 1 on.
+    package static let rocketMqDelays = "1s,5s,10s,30s,1m,2m,3m,4m,5m,6m,7m,8m,9m,10m,20m,30m,1h,2h"
+
     /// Returns nil if the text is invalid or negative.
     package static func duration(_ text: String) -> Duration? {
         if text.hasPrefix("P") { return isoDuration(text.dropFirst()) }

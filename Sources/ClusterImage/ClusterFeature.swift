@@ -21,14 +21,24 @@ package enum ClusterFeature: Int, CaseIterable, Sendable {
     case shareGroups
     case topicSettings
     case groupSettings
+    case delaysAndIds
 
     /// The name of the level in registrations.
     package static let levelName = "martlet.version"
     /// The level of this release.
-    package static let latestLevel: Int16 = 1
+    package static let latestLevel: Int16 = 2
 
     /// The first level of `martlet.version` with the feature; 0 for one that all releases have.
-    var level: Int16 { self == .topicSettings ? 0 : 1 }
+    var level: Int16 {
+        switch self {
+        case .topicSettings: 0
+        case .transactions, .shareGroups, .groupSettings: 1
+        case .delaysAndIds: 2
+        }
+    }
+
+    /// Whether a broker of Apache Kafka would take records without obeying the feature.
+    var isIgnoredByKafka: Bool { self == .delaysAndIds }
 
     /// Whether voters that run Apache Kafka forget what the feature stores in the metadata.
     var isForgottenByKafka: Bool { self == .topicSettings || self == .groupSettings }
@@ -40,6 +50,7 @@ package enum ClusterFeature: Int, CaseIterable, Sendable {
         case .shareGroups: "share groups"
         case .topicSettings: "the topic setting durability"
         case .groupSettings: "the settings of groups that only Martlet has"
+        case .delaysAndIds: "delayed records and martlet.dedup.window.ms"
         }
     }
 }
@@ -50,12 +61,14 @@ package struct FeatureGap: Sendable, Equatable {
     package var older: [NodeId] = []
     /// Voters of Apache Kafka that would forget what the feature stores.
     package var forgetful: [NodeId] = []
+    /// Brokers of Apache Kafka that would not obey the feature.
+    package var foreign: [NodeId] = []
     /// Nodes that have not responded yet.
     package var unknown: [NodeId] = []
 
-    package var isEmpty: Bool { older.isEmpty && forgetful.isEmpty && unknown.isEmpty }
+    package var isEmpty: Bool { !isCertain && unknown.isEmpty }
     /// Whether a node is known to lack the feature.
-    package var isCertain: Bool { !older.isEmpty || !forgetful.isEmpty }
+    package var isCertain: Bool { !older.isEmpty || !forgetful.isEmpty || !foreign.isEmpty }
 
     /// When the feature will be there, as the end of a sentence.
     package var end: String {
@@ -66,6 +79,9 @@ package struct FeatureGap: Sendable, Equatable {
         if !older.isEmpty { parts.append("\(nodes(older)) \(older.count == 1 ? "is" : "are") upgraded") }
         if !forgetful.isEmpty {
             parts.append("\(nodes(forgetful)) of Apache Kafka \(forgetful.count == 1 ? "votes" : "vote") no more")
+        }
+        if !foreign.isEmpty {
+            parts.append("\(nodes(foreign)) of Apache Kafka, where no record waits, \(foreign.count == 1 ? "is" : "are") replaced")
         }
         if !unknown.isEmpty { parts.append("\(nodes(unknown)) \(unknown.count == 1 ? "responds" : "respond")") }
         return parts.joined(separator: ", and ")
@@ -89,7 +105,11 @@ package struct FeatureGaps: Sendable, Equatable {
                 }
                 let isForgotten = feature.isForgottenByKafka && voters.contains(id)
                 switch software[id] {
-                case .kafka: if isForgotten { gaps[feature, default: FeatureGap()].forgetful.append(id) }
+                case .kafka:
+                    if isForgotten { gaps[feature, default: FeatureGap()].forgetful.append(id) }
+                    if feature.isIgnoredByKafka, image.brokers[id] != nil {
+                        gaps[feature, default: FeatureGap()].foreign.append(id)
+                    }
                 case .olderMartlet: if feature.level > 0 { gaps[feature, default: FeatureGap()].older.append(id) }
                 // It may be gone for good.
                 case .unreachable: if isForgotten { gaps[feature, default: FeatureGap()].unknown.append(id) }

@@ -85,6 +85,10 @@ let tuningKeys = """
     martlet.pool.threads | int | 4 | 1..64 | r | works | Threads for blocking work.
     martlet.oauthbearer.accept.unsigned | bool | false | | r | works | For tests alone: also accepts tokens without a signature, which anybody can write.
     martlet.admin.listener | string | http://127.0.0.1:9644 | | r | works | The address for metrics and health by HTTP, http://HOST:PORT; without a value there is none.
+    martlet.delay.max.ms | long | 31622400000 | 0..315360000000 | r | works | The longest time that a record may ask to wait. Each day on which records are due has a topic.
+    martlet.delay.topic.min.isr | int | 2 | 1.. | r | works | The setting min.insync.replicas of new topics for delayed records.
+    martlet.delay.topic.num.partitions | int | 4 | 1..1000 | r | works | The partitions of new topics for delayed records.
+    martlet.delay.topic.replication.factor | int | 3 | 1..32767 | r | works | The replicas of new topics for delayed records; by default no more than there are brokers.
     martlet.amqp.listeners | list | AMQP://127.0.0.1:5672 | | r | works | The addresses for clients of AMQP 0-9-1, AMQP://HOST:PORT or with TLS AMQPS://HOST:PORT; without a value there is none.
     martlet.amqp.default.user | string | guest | | r | works | The user of AMQP that needs no account, and has all rights at a node without an authorizer; without a value there is none.
     martlet.amqp.default.password | password | guest | | r | works | The password of martlet.amqp.default.user.

@@ -1,5 +1,7 @@
 // Validation and parsing of configuration values.
 
+import Basics
+
 extension ConfigurationKey {
     /// Returns why `text` is not a valid value of this key, in the words of Kafka, or nil if it is valid.
     package func validationError(for text: String) -> String? {
@@ -75,14 +77,11 @@ package func realNumber(_ text: String) -> Double? {
     return number
 }
 
-/// The delays that users of RocketMQ know.
-private let rocketMqDelays = "1s,5s,10s,30s,1m,2m,3m,4m,5m,6m,7m,8m,9m,10m,20m,30m,1h,2h"
-
 /// Parses delays with their units: `500ms,10s,5m,2h`, or the name of known ones. Returns nil if the text is invalid.
 package func delayList(_ text: String) -> [Duration]? {
     let units: [(name: String, milliseconds: Int)] = [("ms", 1), ("s", 1000), ("m", 60_000), ("h", 3_600_000), ("d", 86_400_000)]
     var delays: [Duration] = []
-    for item in splitList(trimmed(text) == "rocketmq" ? rocketMqDelays : text) {
+    for item in splitList(trimmed(text) == "rocketmq" ? TimeExpression.rocketMqDelays : text) {
         guard let unit = units.first(where: { item.hasSuffix($0.name) && Int(item.dropLast($0.name.count)) != nil }),
             let number = Int(item.dropLast(unit.name.count)), number > 0, number <= 7 * 86_400_000 / unit.milliseconds
         else { return nil }

@@ -41,7 +41,8 @@ package struct QueueConfiguration: Hashable, Sendable {
         isQueue = values[Self.queueKey].map(isTrue) ?? false
         isDeclared = values[Self.declarationKey] != nil
         namedGroups = values[Self.groupsKey].map { Set(splitList($0)).sorted() } ?? []
-        keepTime = .milliseconds(min(limit(Self.keepKey) ?? 60_000, 31_536_000_000))
+        // The ids of a log are in its records.
+        keepTime = .milliseconds(min(max(limit(Self.keepKey) ?? 60_000, limit(TopicConfiguration.dedupKey) ?? 0), 31_536_000_000))
         (recordsMax, bytesMax) = (limit(Self.recordsKey), limit(Self.bytesKey))
         rejects = values[Self.overflowKey] == "reject"
         ttl = limit(Self.ttlKey).map { Int64($0) }

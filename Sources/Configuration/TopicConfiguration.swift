@@ -6,6 +6,8 @@ package struct TopicConfiguration: Hashable, Sendable {
         case producer, uncompressed, gzip, snappy, lz4, zstd
     }
 
+    package static let dedupKey = "martlet.dedup.window.ms"
+
     package var compression = Compression.producer
     package var gzipLevel = -1
     package var lz4Level = 9
@@ -39,6 +41,8 @@ package struct TopicConfiguration: Hashable, Sendable {
     package var throttledLeaders = ThrottledReplicas()
     package var throttledFollowers = ThrottledReplicas()
     package var queue: QueueConfiguration
+    /// For how long a record with the id of an earlier one is not stored; 0 stores all.
+    package var dedupMilliseconds: Int64 = 0
 
     /// Combines, in this order of precedence, the topic's own values, the dynamic values of the broker and of the cluster, and
     /// the configuration of the node.
@@ -47,6 +51,7 @@ package struct TopicConfiguration: Hashable, Sendable {
         node: NodeConfiguration
     ) {
         queue = QueueConfiguration(topic)
+        dedupMilliseconds = Int64(topic[TopicConfiguration.dedupKey].flatMap(wholeNumber) ?? 0)
         let layers = TopicLayers(
             topic: topic, brokerDynamic: brokerDynamic, clusterDynamic: clusterDynamic, node: node)
         func int(_ key: String) -> Int { layers[key].flatMap(wholeNumber) ?? 0 }

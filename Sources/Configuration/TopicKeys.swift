@@ -22,6 +22,7 @@ let topicKeys = """
     martlet.amqp.declaration | string | "" | | c | works | How a client of AMQP has declared the queue that this topic is. Brokers write it.
     martlet.amqp.name | string | "" | | c | works | The virtual host and the name of that queue, for people. Brokers write it.
     martlet.amqp.policy | string | "" | | c | works | The age and the bytes that a policy of AMQP has given a stream as its retention; brokers set it.
+    martlet.dedup.window.ms | long | 0 | 0..31536000000 | c | works | For how long a partition stores no further record with the same header martlet-id; 0 stores all.
     martlet.queue | bool | false | | c | works | Whether the topic is a queue: it has one partition and a share group of its name, and records go when they are done.
     martlet.queue.groups | list | "" | | c | works | The share groups that must do the records of the topic. A queue without a value has its own group.
     martlet.queue.keep.ms | long | 60000 | 0..31536000000 | c | works | How long a queue keeps records that are done, for other readers and for a reset of its group.

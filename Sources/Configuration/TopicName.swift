@@ -1,10 +1,14 @@
 // Valid names of topics, and names that collide because metrics replace dots by underscores.
 
+package import Basics
+
 /// Rules for names of topics.
 package enum TopicName {
     package static let lengthMax = 249
     /// The name of the metadata log, which no topic can have.
     package static let metadata = "__cluster_metadata"
+    /// The topics in which delayed records wait have this name, and then the day on which they are due.
+    package static let delayedPrefix = "__delayed-"
 
     /// Why `name` is not valid, in Kafka's words; nil if it is.
     package static func validationError(for name: String) -> String? {
@@ -34,9 +38,16 @@ package enum TopicName {
             && left.utf8.elementsEqual(right.utf8) { ($0 == 0x2e ? 0x5f : $0) == ($1 == 0x2e ? 0x5f : $1) }
     }
 
-    /// Whether Kafka's brokers use the topic themselves.
+    /// Whether brokers use the topic themselves.
     package static func isInternal(_ name: String) -> Bool {
         guard name.utf8.first == UInt8(ascii: "_") else { return false }
         return name == "__consumer_offsets" || name == "__transaction_state" || name == "__share_group_state"
+            || day(ofDelayed: name) != nil
+    }
+
+    /// The start of the day whose delayed records wait in the topic `name`; nil for other topics.
+    package static func day(ofDelayed name: String) -> Timestamp? {
+        guard name.utf8.count == delayedPrefix.utf8.count + 10, name.hasPrefix(delayedPrefix) else { return nil }
+        return TimeExpression.calendar(String(name.suffix(10)))
     }
 }

@@ -338,7 +338,8 @@ extension Controller {
             throw ApiError(.invalidConfig, "\(name) is not supported, and ignoring it could weaken durability.")
         }
         let feature: ClusterFeature? = what == "topic" ? .topicSettings : what == "group" ? .groupSettings : nil
-        if key.isAddition, let feature, let gap = featureGaps[feature] {
+        let ofKey = name == TopicConfiguration.dedupKey ? featureGaps[.delaysAndIds] : nil
+        if key.isAddition, let feature, let gap = ofKey ?? featureGaps[feature] {
             throw ApiError(.invalidConfig, "\(name) cannot be set until \(gap.end): not all nodes would keep and obey it.")
         }
     }

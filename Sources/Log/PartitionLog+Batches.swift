@@ -25,6 +25,12 @@ package struct LoggedBatch: Sendable {
         }
         return batch
     }
+
+    /// Reads what the batch has of `range`, which counts from its start. May wait for the disk.
+    package func read(_ range: Range<Int>) throws(StorageError) -> ByteSlice {
+        let range = range.clamped(to: 0..<region.count)
+        return try file.storage.read(at: region.position + range.lowerBound, count: range.count)
+    }
 }
 
 extension PartitionLog {

@@ -135,7 +135,24 @@ extension PartitionLog {
             return nil
         }
         guard found.header.baseOffset < limit else { return nil }
-        return try firstRecord(&reading, found, atOrAfter: best.timestamp, from: .zero)
+        guard found.header.recordCount == 0 else { return try firstRecord(&reading, found, atOrAfter: best.timestamp, from: .zero) }
+        return try lastRecords(below: found.header.baseOffset, &reading)
+    }
+
+    /// A batch without records has a timestamp, too. Then the last one with records stands for the newest, if it is not far before.
+    private func lastRecords(below end: Offset, _ reading: inout SegmentReading) throws(StorageError) -> TimestampedOffset? {
+        guard reading.mayBlock else { throw .file(.wouldBlock) }
+        var end = end
+        for _ in 0..<10_000 {
+            guard end > reading.segment.base, let found = try locate(end + -1, &reading), found.header.baseOffset < end else {
+                break
+            }
+            if found.header.recordCount > 0 {
+                return try firstRecord(&reading, found, atOrAfter: found.header.maxTimestamp, from: .zero)
+            }
+            end = found.header.baseOffset
+        }
+        return nil
     }
 
     private func sealedMaximum(_ segment: Segment, _ wait: DiskAccess) throws(StorageError) -> TimestampedOffset? {

@@ -94,7 +94,7 @@ package final class PartitionLog: Sendable {
             for index in 0..<count {
                 var (batch, origin) = batch(index)
                 var verdict = writer.verdict(on: batch, from: origin)
-                if let hasRoom, verdict == .append, case .producer = origin, !hasRoom(batch.header) { verdict = .noRoom }
+                if let hasRoom, verdict == .append, origin.needsRoom, !hasRoom(batch.header) { verdict = .noRoom }
                 switch verdict {
                 case .append:
                     batch.assignOffset(plan.after.endOffset, epoch: epoch)

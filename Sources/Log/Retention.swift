@@ -108,7 +108,8 @@ package struct RetentionClock: Sendable {
     /// Returns the time to decide by. `monotonic` must not fall between two calls.
     package mutating func read(wall: Timestamp, monotonic: Instant) -> Timestamp {
         let time = judge(wall, monotonic)
-        believed = (time, monotonic)
+        // Each reading would lose a part of a millisecond.
+        if !isDoubted { believed = (time, monotonic) }
         allowance = RetentionClock.tolerance
         return time
     }

@@ -95,12 +95,14 @@ package struct LoopSample: Sendable {
     package var transactions: [String: Int]
     /// The share groups whose partitions the node leads.
     package var shares: LoopShares
+    package var delays: DelaySample
 
     package init(
         index: Int, counters: LoopCounters, connections: [String: Int], requestBytes: Int, groups: [GroupSample],
-        transactions: [String: Int], shares: LoopShares = LoopShares()
+        transactions: [String: Int], shares: LoopShares = LoopShares(), delays: DelaySample = DelaySample()
     ) {
         self.shares = shares
+        self.delays = delays
         self.transactions = transactions
         self.index = index
         self.groups = groups

@@ -25,6 +25,9 @@ package enum AppendFailure {
     case batch(InvalidBatchError, logStart: Offset)
     case log(AppendError)
     case timedOut
+    /// The waiting log has not taken the delayed records of the batch in time. If that `wasFirst` of an idempotent producer, the log would
+    /// take a later batch, and then never this one: so the connection stays paused, and must be closed.
+    case notDelayed(wasFirst: Bool)
     /// A reason of the client's own protocol.
     case refused(any Error)
 }
@@ -108,6 +111,21 @@ package final class AppendOperation {
         }
     }
 
+    /// Appends records whose time has come to the next partition.
+    package func append(due bytes: ByteSlice, to replica: Partition, of topic: TopicView) {
+        let part = parts.count
+        parts.append(Part(topic: topic, partition: replica.id.partition))
+        var validator = ProduceBatchValidator(topic, replica.id, allowsZstd: true, now: context.node.wallClock)
+        validator.hasWaited = true
+        caller.runOnPool({ [validator] in Result { () throws(InvalidBatchError) in try validator.validate(bytes) } }) { result in
+            switch result {
+            case .success(let batch): self.append(batch, from: .waitingLog, replica, part)
+            case .failure(let error): self.fail(part, error, replica)
+            }
+        }
+        startWaiting()
+    }
+
     /// Appends nothing to the next partition.
     package func refuse(_ index: Int32, of topic: TopicView?, _ reason: any Error) {
         parts.append(Part(topic: topic, partition: index))
@@ -126,6 +144,7 @@ package final class AppendOperation {
     }
 
     private func append(_ batch: RecordBatch, _ replica: Partition, _ part: Int) {
+        guard !batch.hasDelay else { return split(batch, replica, part) }
         guard batch.header.isTransactional else { return append(batch, from: .producer(), replica, part) }
         checkTransaction(self, batch.header, replica) { [self] result in
             // The operation may have timed out meanwhile.
@@ -149,6 +168,73 @@ package final class AppendOperation {
                 loop.post { operation.value.handleProgress(progress, part, appendTime) }
             }, on: loop)
     }
+
+    // MARK: Delayed records
+
+    /// The delayed records of a batch are committed in their waiting logs before the rest is appended: so a producer that is told of a
+    /// duplicate has lost nothing. No later batch of the client begins meanwhile.
+    @inline(never)
+    private func split(_ batch: RecordBatch, _ replica: Partition, _ part: Int) {
+        guard let topic = parts[part].topic else { preconditionFailure("a batch is validated for its topic") }
+        let split = DelaySplit(
+            batch: batch, configuration: topic.configuration, now: context.node.wallClock,
+            guardedNow: context.replicas.local.maintenance.time(),
+            delayMax: Int64(context.node.configuration.int("martlet.delay.max.ms")), memory: context.parcelMemory)
+        caller.runOnPoolInOrder(split.run) { [self] result in
+            switch result {
+            case .failure(let error): fail(part, error, replica)
+            case .success(nil): failDelay(of: batch, part)
+            case .success(var found?) where found.delayed.isEmpty:
+                found.rest.hasDelay = false
+                append(found.rest, replica, part)
+            case .success(let found?): predict(found, replica, part)
+            }
+        }
+    }
+
+    /// Nothing must wait of a batch that the log refuses, or has already.
+    private func predict(_ found: DelaySplit.Parts, _ replica: Partition, _ part: Int) {
+        if let gap = context.node.featureGaps[.delaysAndIds] {
+            guard gap.isCertain else { return failDelay(of: found.rest, part) }
+            return fail(part, InvalidBatchError(kind: .invalid, message: "No record can be delayed until \(gap.end)."), replica)
+        }
+        let resume = Confined(
+            { [self] (result: AppendResult?) in
+                switch result {
+                case nil: store(found, replica, part)
+                case .rejected(let error): fail(part, .log(error))
+                case .appended, .duplicate: append(found.rest, replica, part)
+                }
+                caller.resumeConnection()
+            }, to: context.loop)
+        caller.pauseConnection()
+        replica.predict(found.rest, acks: acks, on: context.loop) { result in resume.confinement.post { resume.value(result) } }
+    }
+
+    private func store(_ found: DelaySplit.Parts, _ replica: Partition, _ part: Int) {
+        let (target, timeout) = (DelayTarget(replica.topicId, partition: replica.id.partition), min(max(timeoutMs, 1000), 30_000))
+        var (remaining, areStored) = (found.delayed.count, true)
+        if found.rest.header.recordCount == 0 { replica.hasEmptyBatches.store(true, ordering: .relaxed) }
+        caller.pauseConnection()
+        caller.waitsForOthers()
+        for records in found.delayed {
+            let parcel = Parcel(records, for: target, knownAt: context.view.endOffset, sentAt: found.sentAt)
+            context.storeDelayed(parcel, .milliseconds(timeout)) { [self] in
+                (remaining, areStored) = (remaining - 1, areStored && $0)
+                guard remaining == 0 else { return }
+                areStored ? append(found.rest, replica, part) : failDelay(of: found.rest, part)
+                caller.resumeConnection()
+            }
+        }
+    }
+
+    private func failDelay(of batch: RecordBatch, _ part: Int) {
+        let wasFirst = batch.header.hasProducerId && batch.header.baseSequence == 0 && parts[part].result == nil
+        if wasFirst { caller.pauseConnection() }
+        fail(part, .notDelayed(wasFirst: wasFirst))
+    }
+
+    // MARK: Results
 
     private func handleProgress(_ progress: AppendProgress, _ part: Int, _ appendTime: Timestamp) {
         switch progress {

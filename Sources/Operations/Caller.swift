@@ -22,4 +22,29 @@ package protocol Caller: AnyObject {
     func runOnPool<Value: Sendable>(_ work: @escaping @Sendable () -> Value, then: @escaping (Value) -> Void)
     /// Runs `work` on the pool, then `then` in the loop. No later request of the client begins before that.
     func runOnPoolInOrder<Value: Sendable>(_ work: @escaping @Sendable () -> Value, then: @escaping (Value) -> Void)
+    /// No later request of the client begins until as many calls of `resumeConnection`.
+    func pauseConnection()
+    func resumeConnection()
+}
+
+/// The broker itself, for work that no connection waits for.
+package final class OwnCaller: Caller {
+    private let context: LoopContext
+
+    package init(_ context: LoopContext) { self.context = context }
+
+    package var canBeAnswered: Bool { true }
+    package func waitsForOthers() {}
+    package func park(_ onWake: @escaping (WakeReason) -> Void) {}
+    package func resumeWork(_ work: () -> Void) { work() }
+    package func pauseConnection() {}
+    package func resumeConnection() {}
+
+    package func runOnPool<Value: Sendable>(_ work: @escaping @Sendable () -> Value, then: @escaping (Value) -> Void) {
+        context.runOnPool(work, then: then)
+    }
+
+    package func runOnPoolInOrder<Value: Sendable>(_ work: @escaping @Sendable () -> Value, then: @escaping (Value) -> Void) {
+        context.runOnPool(work, then: then)
+    }
 }

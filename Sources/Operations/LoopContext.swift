@@ -24,6 +24,9 @@ package final class LoopContext {
     /// Is called with a topic whose share groups have work though no member asks: its first record with an expiry has come, or records were
     /// deleted.
     package var onQueueChange: (Uuid) -> Void = { _ in }
+    /// Brings delayed records to their waiting log within a time. The closure learns whether they are committed there.
+    package var storeDelayed: (Parcel, Duration, @escaping (Bool) -> Void) -> Void = { $2(false) }
+    let parcelMemory = ParcelMemory()
     /// The topic that was looked up last: most clients write to, or read, one topic again and again.
     private var lastTopic: TopicView?
 

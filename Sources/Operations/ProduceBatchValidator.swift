@@ -49,6 +49,8 @@ package struct ProduceBatchValidator {
     private let partition: TopicPartition
     private let allowsZstd: Bool
     private let now: Timestamp
+    /// The records were taken when they were sent, and have waited since: no limit refuses them now.
+    var hasWaited = false
 
     package init(_ topic: TopicView, _ partition: TopicPartition, allowsZstd: Bool, now: Timestamp) {
         self.topic = topic
@@ -131,7 +133,7 @@ package struct ProduceBatchValidator {
         } else {
             batch.setTimes(isLogAppendTime: false, max: found.maxTimestamp)
         }
-        batch.hasTtl = found.hasTtl
+        (batch.hasTtl, batch.hasDelay) = (found.hasTtl, found.hasDelay)
         return (batch, found.expandedCount)
     }
 
@@ -165,8 +167,8 @@ package struct ProduceBatchValidator {
     }
 
     private func checkSize(_ count: Int) throws(InvalidBatchError) {
-        if count > topic.configuration.messageBytesMax { throw InvalidBatchError(kind: .tooLarge) }
-        if count > topic.configuration.segmentBytes { throw InvalidBatchError(kind: .largerThanSegment) }
+        if count > topic.configuration.messageBytesMax, !hasWaited { throw InvalidBatchError(kind: .tooLarge) }
+        if count > topic.configuration.segmentBytes, !hasWaited { throw InvalidBatchError(kind: .largerThanSegment) }
     }
 
     /// Rejects batches with the timestamp type LogAppendTime where Kafka does: the topic decides the type.
@@ -186,6 +188,7 @@ package struct ProduceBatchValidator {
 
     private var rules: BatchRules {
         var rules = BatchRules()
+        guard !hasWaited else { return rules }
         rules.requiresKeys = topic.configuration.isCompacted
         rules.expansionLimit = expansionLimit
         if !topic.configuration.usesLogAppendTime {

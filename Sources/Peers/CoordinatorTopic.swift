@@ -41,6 +41,19 @@ package struct CoordinatorTopic: Sendable {
         ]
     }
 
+    /// The topic in which the records of one day wait. With one replica only a sync keeps a record.
+    package static func delayed(_ name: String) -> CoordinatorTopic {
+        CoordinatorTopic(
+            name: name, partitionsKey: "martlet.delay.topic.num.partitions", replicasKey: "martlet.delay.topic.replication.factor"
+        ) { node, replicas in
+            [
+                ("cleanup.policy", "delete"), ("retention.ms", "-1"), ("retention.bytes", "-1"), ("segment.bytes", "268435456"),
+                ("unclean.leader.election.enable", "false"),
+                ("min.insync.replicas", inSyncMin(node, "martlet.delay.topic.min.isr", replicas)),
+            ] + (replicas == 1 ? [("flush.messages", "1")] : [])
+        }
+    }
+
     /// Returns `min.insync.replicas` for a topic with this number of replicas. The default of `key` is for three brokers: with
     /// fewer replicas the topic would reject all records.
     private static func inSyncMin(_ node: NodeConfiguration, _ key: String, _ replicas: Int) -> String {

@@ -29,6 +29,8 @@ package final class NodePeers {
         case deadLetters
         /// Mail about AMQP's queues.
         case queues
+        /// Delayed records on their way to a waiting log, and out of it. Both wait for replicas.
+        case delayed, released
     }
 
     private struct Key: Hashable {

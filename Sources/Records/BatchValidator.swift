@@ -70,6 +70,8 @@ package struct ValidatedBatch: Sendable {
     package var expandedCount = 0
     /// Whether a record has the header `martlet-ttl`.
     package var hasTtl = false
+    /// Whether one has a header of `RecordDelay`.
+    package var hasDelay = false
 
     package init() {}
 }
@@ -123,7 +125,7 @@ private struct BatchWalk {
             index += 1
         }
         found.expandedCount = reader.expandedCount
-        found.hasTtl = reader.hasSeenTtl
+        (found.hasTtl, found.hasDelay) = (reader.hasSeenTtl, reader.hasSeenDelay)
     }
 
     private mutating func check(_ record: RecordReader.Summary, at index: Int32, _ header: BatchHeader, _ rules: BatchRules) {

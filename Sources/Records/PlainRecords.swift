@@ -36,10 +36,7 @@ extension RecordBatch {
             builder.append(
                 timestamp: timestamp, key: record.key.map { ByteSlice($0) }, value: record.value.map { ByteSlice($0) })
         }
-        guard let bytes = try? builder.finish(), let batch = RecordBatch(bytes) else {
-            preconditionFailure("an uncompressed batch that was just built is one")
-        }
-        self = batch
+        self = builder.finishPlain()
     }
 
     /// Decodes all records with their offsets, without headers. Only for batches that the broker has written, which are small.

@@ -33,6 +33,20 @@ package struct Record: Sendable {
             value: value.map(copy), headerCount: headerCount, headerBytes: ByteSlice(headerBytes.array))
     }
 
+    /// The value of the last header with this key; nil if there is none, or if it is null.
+    package func header(_ key: String) -> ByteSlice? {
+        var (reader, found) = (ByteReader(headerBytes), ByteSlice?.none)
+        do throws(DecodeError) {
+            for _ in 0..<headerCount {
+                let (name, value) = (try reader.readPart("headerKey"), try reader.readPart("headerValue"))
+                if name?.isText(key) ?? false { found = value }
+            }
+        } catch {
+            preconditionFailure("the headers were checked when the record was read")
+        }
+        return found
+    }
+
     /// The headers in order. Several may have the same key.
     package var headers: [RecordHeader] {
         var reader = ByteReader(headerBytes)
@@ -135,7 +149,7 @@ extension BatchHeader {
 
 extension ByteReader {
     /// Reads bytes with a varint length. Any negative length is null, as in Kafka.
-    fileprivate mutating func readPart(_ field: StaticString) throws(DecodeError) -> ByteSlice? {
+    mutating func readPart(_ field: StaticString) throws(DecodeError) -> ByteSlice? {
         let length = try readVarint(field)
         return length < 0 ? nil : try readSlice(Int(length), field)
     }

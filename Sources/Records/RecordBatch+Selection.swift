@@ -1,4 +1,5 @@
-// Batches with a part of their records, as compaction writes them.
+// Batches with a part of their records, as compaction writes them, and as a leader stores them without delayed records and
+// without second copies.
 //
 // The remaining records are copied without decoding keys, values and headers. The header keeps base offset, last offset, producer,
 // sequence number and leader epoch, so that the batch covers the same offsets as before. Only a delete horizon (KIP-534) changes
@@ -26,13 +27,27 @@ extension RecordBatch {
     package func select(
         _ stays: (_ offset: Offset, _ key: ByteSlice?, _ hasValue: Bool) -> Bool
     ) throws(RecordError) -> RecordSelection {
+        try selectShapes { shape, content in
+            stays(header.baseOffset + Int64(shape.offsetDelta), shape.key.view(of: content), !shape.value.isNull)
+        }
+    }
+
+    /// Calls `stays` for each record, with the timestamp that its producer has given it.
+    package func selectRecords(_ stays: (Record, _ sent: Timestamp) -> Bool) throws(RecordError) -> RecordSelection {
+        try selectShapes { shape, content in
+            stays(
+                Record(shape, content, in: header),
+                Timestamp(milliseconds: header.baseTimestamp.milliseconds &+ shape.timestampDelta))
+        }
+    }
+
+    private func selectShapes(_ stays: (RecordShape, ByteSlice) -> Bool) throws(RecordError) -> RecordSelection {
         // The reader decompresses block by block, so the size needs no limit.
         var reader = try RecordReader(self, expansionLimit: .max)
         var selection = RecordSelection()
         selection.kept.reserveCapacity(Int(min(header.recordCount, 1 << 16)))
         while let shape = try reader.nextShape() {
-            let offset = header.baseOffset + Int64(shape.offsetDelta)
-            let keeps = stays(offset, shape.key.view(of: reader.content), !shape.value.isNull)
+            let keeps = stays(shape, reader.content)
             selection.kept.append(keeps)
             guard keeps else { continue }
             selection.keptCount += 1
@@ -42,10 +57,22 @@ extension RecordBatch {
         return selection
     }
 
+    /// Returns a produced batch with the selected records alone. Each of them gets the header that `added` returns for its index.
+    package func reduced(
+        to selection: RecordSelection, adding added: (Int) -> RecordHeader? = { _ in nil }
+    ) throws(RecordError) -> RecordBatch {
+        let bytes =
+            selection.isEmpty ? emptied() : try encoded(keeping: selection, deleteHorizon: nil, expansionLimit: .max, adding: added)
+        guard var made = RecordBatch(bytes) else { preconditionFailure("a batch that was just encoded is one") }
+        made.hasTtl = hasTtl
+        return made
+    }
+
     /// Encodes a batch with the selected records and the same compression. `deleteHorizon` is the time when its tombstones may be
     /// removed; nil keeps the present one. Throws if the kept records have more than `expansionLimit` bytes.
     package func encoded(
-        keeping selection: RecordSelection, deleteHorizon: Timestamp?, expansionLimit: Int
+        keeping selection: RecordSelection, deleteHorizon: Timestamp?, expansionLimit: Int,
+        adding added: (Int) -> RecordHeader? = { _ in nil }
     ) throws(RecordError) -> ByteSlice {
         let base = deleteHorizon ?? header.baseTimestamp
         let shift = header.baseTimestamp.milliseconds &- base.milliseconds
@@ -54,7 +81,11 @@ extension RecordBatch {
         while let shape = try reader.nextShape() {
             guard selection.kept[reader.index - 1] else { continue }
             guard records.count <= expansionLimit else { throw .compression(.tooLarge(limit: expansionLimit)) }
-            records.copy(shape, of: reader.content, shift: shift)
+            if let header = added(reader.index - 1) {
+                records.copy(shape, of: reader.content, adding: header)
+            } else {
+                records.copy(shape, of: reader.content, shift: shift)
+            }
         }
         let type = CompressionType(rawValue: header.compressionId) ?? .none
         do throws(CompressionError) {
@@ -93,6 +124,18 @@ extension RecordBatch {
 }
 
 extension ByteWriter {
+    /// Copies a record of `content`, with one more header.
+    fileprivate mutating func copy(_ shape: RecordShape, of content: ByteSlice, adding header: RecordHeader) {
+        let head = content[shape.start..<shape.value.position + max(0, shape.value.count)]
+        var headers = ByteWriter(capacity: 64 + shape.headers.count)
+        headers.writeVarint(Int32(truncatingIfNeeded: shape.headerCount + 1))
+        headers.write(content[shape.headers])
+        headers.write(header)
+        writeVarint(Int32(truncatingIfNeeded: head.count + headers.count))
+        write(head)
+        write(headers.finishSlice())
+    }
+
     /// Copies a record of `content`, with `shift` added to its timestamp delta.
     fileprivate mutating func copy(_ shape: RecordShape, of content: ByteSlice, shift: Int64) {
         let end = shape.headers.upperBound

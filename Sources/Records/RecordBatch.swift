@@ -107,6 +107,8 @@ package struct RecordBatch: Sendable {
     package let bytes: ByteSlice
     /// Whether a record has the header `martlet-ttl`. Only the validation of a produced batch sets it.
     package var hasTtl = false
+    /// Whether one has a header of `RecordDelay`; likewise.
+    package var hasDelay = false
 
     /// The batch at the start of `bytes`; nil if it is incomplete or its length is impossible.
     package init?(_ bytes: ByteSlice) {

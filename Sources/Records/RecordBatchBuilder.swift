@@ -40,41 +40,50 @@ package struct RecordBatchBuilder: ~Copyable {
 
     /// Appends a record, with the next offset.
     package mutating func append(timestamp: Timestamp, key: ByteSlice?, value: ByteSlice?, headers: [RecordHeader] = []) {
-        let delta = recordCount
-        let base = baseTimestamp ?? timestamp
-        baseTimestamp = base
-        let timestampDelta = timestamp.milliseconds &- base.milliseconds
-        records.writeVarint(
-            Int32(truncatingIfNeeded: RecordBatchBuilder.bodySize(timestampDelta, delta, key, value, headers)))
-        records.writeInteger(Int8(0))
-        records.writeVarlong(timestampDelta)
-        records.writeVarint(delta)
+        beginRecord(timestamp, bodySize: RecordBatchBuilder.bodySize(key, value, headers))
         records.writePart(key)
         records.writePart(value)
         records.writeVarint(Int32(truncatingIfNeeded: headers.count))
-        for header in headers {
-            records.writeVarint(Int32(truncatingIfNeeded: header.key.utf8.count))
-            records.write(utf8: header.key)
-            records.writePart(header.value)
-        }
+        for header in headers { records.write(header) }
+    }
+
+    /// Appends a record whose key, value and headers are encoded already (`RawRecord.body`).
+    package mutating func append(timestamp: Timestamp, body: ByteSlice) {
+        beginRecord(timestamp, bodySize: body.count)
+        records.write(body)
+    }
+
+    private mutating func beginRecord(_ timestamp: Timestamp, bodySize: Int) {
+        let base = baseTimestamp ?? timestamp
+        baseTimestamp = base
+        let timestampDelta = timestamp.milliseconds &- base.milliseconds
+        records.writeVarint(Int32(truncatingIfNeeded: 1 + sizeOfVarlong(timestampDelta) + sizeOfVarint(recordCount) + bodySize))
+        records.writeInteger(Int8(0))
+        records.writeVarlong(timestampDelta)
+        records.writeVarint(recordCount)
         maxTimestamp = max(maxTimestamp, timestamp)
         recordCount += 1
     }
 
-    private static func bodySize(
-        _ timestampDelta: Int64, _ delta: Int32, _ key: ByteSlice?, _ value: ByteSlice?, _ headers: [RecordHeader]
-    ) -> Int {
+    private static func bodySize(_ key: ByteSlice?, _ value: ByteSlice?, _ headers: [RecordHeader]) -> Int {
         func sizeOfPart(_ part: ByteSlice?) -> Int {
             guard let part else { return 1 }
             return sizeOfVarint(Int32(truncatingIfNeeded: part.count)) + part.count
         }
-        var size = 1 + sizeOfVarlong(timestampDelta) + sizeOfVarint(delta)
-        size += sizeOfPart(key) + sizeOfPart(value) + sizeOfVarint(Int32(truncatingIfNeeded: headers.count))
+        var size = sizeOfPart(key) + sizeOfPart(value) + sizeOfVarint(Int32(truncatingIfNeeded: headers.count))
         for header in headers {
             let length = header.key.utf8.count
             size += sizeOfVarint(Int32(truncatingIfNeeded: length)) + length + sizeOfPart(header.value)
         }
         return size
+    }
+
+    /// Returns the batch without compression. The caller has limited its size.
+    package consuming func finishPlain() -> RecordBatch {
+        guard let bytes = try? finish(), let batch = RecordBatch(bytes) else {
+            preconditionFailure("an uncompressed batch that was just built is one")
+        }
+        return batch
     }
 
     /// Returns the encoded batch. Throws `tooLarge` if its size does not fit into the length field.
@@ -108,6 +117,12 @@ package struct RecordBatchBuilder: ~Copyable {
 }
 
 extension ByteWriter {
+    mutating func write(_ header: RecordHeader) {
+        writeVarint(Int32(truncatingIfNeeded: header.key.utf8.count))
+        write(utf8: header.key)
+        writePart(header.value)
+    }
+
     /// Writes bytes with a varint length, -1 for null.
     fileprivate mutating func writePart(_ part: ByteSlice?) {
         guard let part else { return writeVarint(-1) }

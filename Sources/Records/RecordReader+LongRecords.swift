@@ -9,8 +9,10 @@ extension RecordReader {
         guard let length = try nextLength() else { return nil }
         guard !isDrained, length > RecordReader.blockCapacity / 2 else {
             let shape = try readShape(length)
-            if shape.headerCount > 0, !hasSeenTtl {
-                hasSeenTtl = Record(shape, content, in: header).headers.contains { $0.key == RecordTraits.ttlHeader }
+            if shape.headerCount > 0, case let record = Record(shape, content, in: header) {
+                hasSeenTtl = hasSeenTtl || record.header(RecordTraits.ttlHeader) != nil
+                hasSeenDelay =
+                    hasSeenDelay || (record.header(RecordDelay.delayHeader) ?? record.header(RecordDelay.timeHeader)) != nil
             }
             return Summary(
                 timestampDelta: Int(shape.timestampDelta), offsetDelta: Int(shape.offsetDelta), hasKey: !shape.key.isNull)
@@ -29,7 +31,9 @@ extension RecordReader {
         for _ in 0..<headerCount {
             let keyLength = try passNumber(&rest, "headerKey")
             guard keyLength >= 0 else { throw malformed(cursor.failure(.unexpectedNull, "headerKey")) }
-            if keyLength == RecordTraits.ttlHeaderLength, try fill(keyLength) { checkHeaderKey(at: cursor.position) }
+            if RecordReader.isLengthOfOwnHeader(keyLength), try fill(keyLength) {
+                checkHeaderKey(at: cursor.position, count: keyLength)
+            }
             try pass(keyLength, &rest, "headerKey")
             _ = try passPart(&rest, "headerValue")
         }

@@ -40,6 +40,8 @@ package struct RecordReader {
     package internal(set) var index = 0
     /// Whether a record of which a summary was read has the header `martlet-ttl`.
     var hasSeenTtl = false
+    /// Whether such a record has a header of `RecordDelay`.
+    var hasSeenDelay = false
 
     /// The number of decompressed bytes so far; all bytes of an uncompressed batch.
     package var expandedCount: Int { decompressor?.count ?? header.byteCount - BatchHeader.size }
@@ -134,7 +136,7 @@ package struct RecordReader {
         guard var headerCount = cursor.shortVarint(at: &at), headerCount >= 0 else { return nil }
         while headerCount > 0, at < end {
             guard let keyLength = cursor.shortVarint(at: &at), keyLength >= 0 else { return nil }
-            if keyLength == RecordTraits.ttlHeaderLength { checkHeaderKey(at: at) }
+            if RecordReader.isLengthOfOwnHeader(keyLength) { checkHeaderKey(at: at, count: keyLength) }
             at += keyLength
             guard let valueLength = cursor.shortVarint(at: &at) else { return nil }
             at += max(0, valueLength)
@@ -146,11 +148,17 @@ package struct RecordReader {
         return Summary(timestampDelta: timestampDelta, offsetDelta: offsetDelta, hasKey: keyLength >= 0)
     }
 
-    /// Notes whether the key of a header at `position` is `martlet-ttl`, whose length it has.
+    /// Whether it is the length of `martlet-ttl`, `martlet-delay` or `martlet-deliver-at`.
+    @inline(__always)
+    static func isLengthOfOwnHeader(_ count: Int) -> Bool { count == 11 || count == 13 || count == 18 }
+
+    /// Notes whether the key of a header at `position` asks something of the broker.
     @inline(never)
-    mutating func checkHeaderKey(at position: Int) {
-        guard !hasSeenTtl, position <= cursor.bytes.count - RecordTraits.ttlHeaderLength else { return }
-        hasSeenTtl = cursor.bytes[position..<position + RecordTraits.ttlHeaderLength].isText(RecordTraits.ttlHeader)
+    mutating func checkHeaderKey(at position: Int, count: Int) {
+        guard position <= cursor.bytes.count - count, cursor.bytes[position] == UInt8(ascii: "m") else { return }
+        let key = cursor.bytes[position..<position + count]
+        hasSeenTtl = hasSeenTtl || key.isText(RecordTraits.ttlHeader)
+        hasSeenDelay = hasSeenDelay || key.isText(RecordDelay.delayHeader) || key.isText(RecordDelay.timeHeader)
     }
 
     private mutating func readLength() throws(RecordError) -> Int {

@@ -1,9 +1,7 @@
 // What a record says of itself, by its key and its headers. A header whose value cannot be read counts as missing.
 //
-//     priority             0 to 31; a greater number counts as 31
-//     martlet-deliver-at   Unix milliseconds, or a time of RFC 3339
-//     martlet-delay        30s, 2h, or a number of milliseconds, from the record's timestamp on; `martlet-deliver-at` counts before it
-//     martlet-ttl          the same, from the time at which the record is due
+//     priority      0 to 31; a greater number counts as 31
+//     martlet-ttl   30s, 2h, or a number of milliseconds, from the record's timestamp on
 
 package import Basics
 import Bytes
@@ -12,7 +10,6 @@ package struct RecordTraits: Hashable, Sendable {
     package static let priorityMax: UInt8 = 31
     package static let defaultPriority: UInt8 = 4
     package static let ttlHeader = "martlet-ttl"
-    static let ttlHeaderLength = 11
     /// Longer values of these headers are none.
     private static let valueMax = 64
 
@@ -21,8 +18,6 @@ package struct RecordTraits: Hashable, Sendable {
     package var key: UInt64
     /// `priority <= priorityMax`.
     package var priority: UInt8
-    /// When the record asks to be delivered; nil for at once.
-    package var due: Timestamp?
     /// From when on it is worth nothing; nil for never.
     package var expiry: Timestamp?
 
@@ -31,17 +26,13 @@ package struct RecordTraits: Hashable, Sendable {
     }
 
     package init(_ record: Record) {
-        let headers = record.headerCount > 0 ? record.headers : []
         func text(_ name: String) -> String? {
-            headers.last { $0.key == name }?.value.flatMap { $0.count <= RecordTraits.valueMax ? $0.string : nil }
+            record.header(name).flatMap { $0.count <= RecordTraits.valueMax ? $0.string : nil }
         }
         let digest = record.key.map { UInt64($0.crc32c()) << 32 | UInt64(UInt32(truncatingIfNeeded: $0.count)) | 1 << 31 }
         let priority = text("priority").flatMap { UInt8($0) }
         self.init(offset: record.offset.rawValue, key: digest ?? 0, priority: priority ?? RecordTraits.defaultPriority)
-        due =
-            text("martlet-deliver-at").flatMap(RecordTraits.time)
-            ?? RecordTraits.time(text("martlet-delay"), after: record.timestamp)
-        expiry = RecordTraits.time(text(RecordTraits.ttlHeader), after: due ?? record.timestamp)
+        expiry = RecordTraits.time(text(RecordTraits.ttlHeader), after: record.timestamp)
     }
 
     /// Lets the record expire `milliseconds` after `start`, unless it does so earlier.
@@ -49,11 +40,6 @@ package struct RecordTraits: Hashable, Sendable {
         guard start.milliseconds >= 0 else { return }
         let end = Timestamp(milliseconds: start.milliseconds + min(milliseconds, .max - start.milliseconds))
         expiry = min(expiry ?? end, end)
-    }
-
-    private static func time(_ text: String) -> Timestamp? {
-        if let milliseconds = Int64(text) { return milliseconds >= 0 ? Timestamp(milliseconds: milliseconds) : nil }
-        return TimeExpression.calendar(text)
     }
 
     private static func time(_ text: String?, after start: Timestamp) -> Timestamp? {

@@ -46,6 +46,8 @@ extension LocalReplicas {
     ) {
         precondition(partition.replicas.contains(localId), "only an assigned replica gets a role")
         replica.log.configuration = LogConfiguration(configuration, of: replica.id)
+        let window = configuration.dedupMilliseconds
+        replica.setIdRules(window > 0 ? IdRules(window: window, environment: environment, time: maintenance.time) : nil)
         replica.setSyncPolicy(SyncPolicy(configuration))
         replica.setBacklogRules(BacklogRules(configuration.queue, ofTopic: replica.id.topic))
         if configuration.queue.isQueue { hasQueues.store(true, ordering: .relaxed) }

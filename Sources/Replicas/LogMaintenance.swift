@@ -53,7 +53,8 @@ package final class LogMaintenance: Sendable {
         }
         if isNewlyDoubted {
             logger.warning(
-                "log", "the wall clock has jumped ahead: retention ignores the jump for an hour; check the clock of this machine",
+                "log",
+                "the wall clock has jumped ahead: retention and delayed records ignore the jump for an hour; check the clock of this machine",
                 [("wall", "\(environment.clock.wallClock)"), ("expected", "\(time)")])
         }
         return time

@@ -12,6 +12,7 @@ extension AppendError: CustomStringConvertible {
         case .transactionIsOpen: "the producer has a transaction open, and the record does not belong to it"
         case .transactionIsUnknown: "the coordinator of the transaction has not confirmed it"
         case .queueIsFull: "the queue is full"
+        case .idIsInTransaction: "an open transaction has a record with the same martlet-id"
         case .storage(let error): "\(error)"
         }
     }

@@ -69,6 +69,8 @@ package enum AppendError: Hashable, Sendable {
     case transactionIsUnknown
     /// As many records wait for a share group as the topic allows.
     case queueIsFull
+    /// A record has the id of one in an open transaction, which may be committed or aborted.
+    case idIsInTransaction
     case storage(StorageError)
 }
 
@@ -102,7 +104,7 @@ extension Partition {
 
     /// Begins the next use of the lane: another user, or all queued appends. Frees the lane if there is none.
     func decide(on loop: any EventLoop) {
-        enum Next { case none, other(@Sendable () -> Void), append([AppendRequest], LeaderEpoch, isLimited: Bool) }
+        enum Next { case none, other(@Sendable () -> Void), append([AppendRequest], LeaderEpoch, isChecked: Bool) }
         let next = state.withLock { state -> Next in
             if !state.laneWaiters.isEmpty { return .other(state.laneWaiters.removeFirst()) }
             guard !state.queue.isEmpty, let epoch = state.leader?.epoch else {
@@ -111,14 +113,51 @@ extension Partition {
             }
             let requests = state.queue
             state.queue = []
-            return .append(requests, epoch, isLimited: state.limitsAppends)
+            return .append(requests, epoch, isChecked: state.limitsAppends || state.idRules != nil)
         }
         switch next {
         case .none: break
         case .other(let body): body()
-        case .append(let requests, let epoch, let isLimited):
-            append(requests, epoch, hasRoom: isLimited ? BacklogGate(self, epoch, at: loop.now).hasRoom : nil, on: loop)
+        case .append(let requests, let epoch, let isChecked):
+            isChecked ? check(requests, epoch, on: loop) : append(requests, epoch, hasRoom: nil, on: loop)
         }
+    }
+
+    @inline(never)
+    private func check(_ requests: [AppendRequest], _ epoch: LeaderEpoch, on loop: any EventLoop) {
+        guard let rules = state.withLock({ $0.idRules }) else { return appendWithinLimits(requests, epoch, on: loop) }
+        appendFirstCopies(requests, epoch, rules, on: loop)
+    }
+
+    func appendWithinLimits(_ requests: [AppendRequest], _ epoch: LeaderEpoch, on loop: any EventLoop) {
+        let isLimited = state.withLock { $0.limitsAppends }
+        append(requests, epoch, hasRoom: isLimited ? BacklogGate(self, epoch, at: loop.now).hasRoom : nil, on: loop)
+    }
+
+    /// Finds out what an append of a producer's batch would lead to, and appends nothing. `then` runs on any thread. It gets nil if the batch
+    /// would be appended.
+    package func predict(
+        _ batch: RecordBatch, acks: Int16, on loop: any EventLoop, then: @escaping @Sendable (AppendResult?) -> Void
+    ) {
+        let now = loop.now
+        acquireLane { _ in
+            let result = self.prediction(for: batch, acks: acks, at: now)
+            self.releaseLane(on: loop)
+            then(result)
+        }
+    }
+
+    private func prediction(for batch: RecordBatch, acks: Int16, at now: Instant) -> AppendResult? {
+        let (leader, isLimited, followsQueued) = state.withLock { state in
+            (state.leader, state.limitsAppends, state.queue.contains { $0.batch.header.producerId == batch.header.producerId })
+        }
+        guard let leader else { return .rejected(.notLeader) }
+        guard acks != -1 || leader.hasEnoughInSync else { return .rejected(.notEnoughReplicas) }
+        let verdict = log.verdict(on: batch, from: .producer())
+        guard verdict == .append || (verdict == .outOfOrder && followsQueued) else {
+            return AppendResult(verdict, at: .none, log.startOffset)
+        }
+        return isLimited && !BacklogGate(self, leader.epoch, at: now).hasRoom(for: batch.header) ? .rejected(.queueIsFull) : nil
     }
 
     private func append(
@@ -168,7 +207,9 @@ extension Partition {
         let end = plan.endOffset
         let start = log.startOffset
         // Made when they are needed, since most requests need theirs once.
-        func result(_ index: Int) -> AppendResult { AppendResult(plan.outcomes[index], start) }
+        func result(_ index: Int) -> AppendResult {
+            AppendResult(plan.outcomes[index].verdict, at: plan.outcomes[index].baseOffset, start)
+        }
         func waits(_ index: Int, _ waitsForSync: Bool, _ committed: Offset?) -> Bool {
             requests[index].waits(for: result(index), forSync: waitsForSync, end, committed)
         }
@@ -206,11 +247,11 @@ extension [AppendRequest] {
 }
 
 extension AppendResult {
-    /// The result of a request whose batch had `outcome`, in a log that begins at `start`.
-    fileprivate init(_ outcome: PartitionLog.Outcome, _ start: Offset) {
+    /// The result of a request whose batch had `verdict`, in a log that begins at `start`.
+    fileprivate init(_ verdict: ProducerStates.Verdict, at baseOffset: Offset, _ start: Offset) {
         self =
-            switch outcome.verdict {
-            case .append: .appended(baseOffset: outcome.baseOffset, startOffset: start)
+            switch verdict {
+            case .append: .appended(baseOffset: baseOffset, startOffset: start)
             case .duplicate(let batch): .duplicate(baseOffset: batch.baseOffset, timestamp: batch.timestamp, startOffset: start)
             case .outOfOrder: .rejected(.outOfOrderSequence)
             case .fencedEpoch: .rejected(.fencedProducerEpoch)

@@ -45,7 +45,7 @@ struct Backlog: Sendable {
 
 /// The first refused batch of each idempotent producer. The log takes any sequence number from a producer that it does not know: a later
 /// batch that finds room would overtake the refused one, which could never be stored then.
-private final class RefusedBatches: Sendable {
+final class RefusedBatches: Sendable {
     private static let countMax = 10_000
     /// A producer that does not repeat its batch for so long has given it up.
     private static let lifetime = Duration.seconds(60)
@@ -122,7 +122,7 @@ final class BacklogGate {
         guard !refused.isOvertaken(by: header, at: now) else { return false }
         let (count, size) = (records + Int(header.recordCount), bytes + header.byteCount)
         let fits = count <= rules?.recordsMax ?? .max && size <= rules?.bytesMax ?? .max
-        let isAdmitted = fits || (records <= 0 && rules?.recordsMax != 0 && rules?.bytesMax != 0)
+        let isAdmitted = fits || header.recordCount == 0 || (records <= 0 && rules?.recordsMax != 0 && rules?.bytesMax != 0)
         refused.record(header, isRefused: !isAdmitted, at: now)
         if isAdmitted { (records, bytes) = (count, size) }
         return isAdmitted

@@ -110,6 +110,7 @@ extension Partition {
             let watchers = state.watchers + state.takeReplicaWatchers { _ in true } + state.takeStartWatchers()
             state.leader = nil
             state.follower = nil
+            state.idFilter = nil
             state.queue = []
             state.unacknowledged = []
             state.unsynced = []

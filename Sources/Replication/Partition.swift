@@ -31,6 +31,8 @@ package final class Partition: Sendable {
     let ttlEnd = Atomic<Int64>(0)
     /// Whether a producer has sent a record with the header `martlet-ttl` to this process.
     package let hasSeenTtl = Atomic(false)
+    /// Whether this process has appended a batch whose records were all delayed, or all second copies.
+    package let hasEmptyBatches = Atomic(false)
 
     struct State: Sendable {
         var leader: PartitionLeader?
@@ -58,6 +60,9 @@ package final class Partition: Sendable {
         var backlog: Backlog?
         /// Whether the rules of `backlog` have a limit.
         var limitsAppends = false
+        var idRules: IdRules?
+        /// Made by the first append of a leader epoch.
+        var idFilter: IdFilter?
 
         /// Whether requests or other users wait for the lane.
         var hasMore: Bool { !queue.isEmpty || !laneWaiters.isEmpty }

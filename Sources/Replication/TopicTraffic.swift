@@ -12,6 +12,8 @@ package final class TopicTraffic: Sendable {
     private let failedAppends = Atomic(0)
     private let fetches = Atomic(0)
     private let failedFetches = Atomic(0)
+    private let droppedCopies = Atomic(0)
+    private let forgottenIds = Atomic(0)
 
     package init() {}
 
@@ -24,6 +26,9 @@ package final class TopicTraffic: Sendable {
         package var failedAppends: Int
         package var fetches: Int
         package var failedFetches: Int
+        /// Records that were not stored since their ids were known, and ids that were forgotten within their window.
+        package var droppedCopies: Int
+        package var forgottenIds: Int
     }
 
     package var counts: Counts {
@@ -31,7 +36,8 @@ package final class TopicTraffic: Sendable {
             receivedBytes: receivedBytes.load(ordering: .relaxed), receivedRecords: receivedRecords.load(ordering: .relaxed),
             sentBytes: sentBytes.load(ordering: .relaxed), appends: appends.load(ordering: .relaxed),
             failedAppends: failedAppends.load(ordering: .relaxed), fetches: fetches.load(ordering: .relaxed),
-            failedFetches: failedFetches.load(ordering: .relaxed))
+            failedFetches: failedFetches.load(ordering: .relaxed), droppedCopies: droppedCopies.load(ordering: .relaxed),
+            forgottenIds: forgottenIds.load(ordering: .relaxed))
     }
 
     func received(_ byteCount: Int, records: Int, appends count: Int) {
@@ -39,6 +45,10 @@ package final class TopicTraffic: Sendable {
         receivedBytes.add(byteCount, ordering: .relaxed)
         receivedRecords.add(records, ordering: .relaxed)
     }
+
+    func dropped(copies count: Int) { droppedCopies.add(count, ordering: .relaxed) }
+
+    func forgot(ids count: Int) { forgottenIds.add(count, ordering: .relaxed) }
 
     /// Counts an append for which a producer gets an error.
     package func failedAppend() { failedAppends.add(1, ordering: .relaxed) }

@@ -4,6 +4,7 @@
 import Authorization
 import Bytes
 import Coordinators
+import Delays
 import Metadata
 import Monitoring
 import Shares
@@ -132,8 +133,13 @@ package struct ApiTable: Sendable {
         Api(InitializeShareGroupStateRequest.self, kind: .node, askStateCoordinators),
         Api(ReadShareGroupStateRequest.self, kind: .node, askStateCoordinators),
         Api(WriteShareGroupStateRequest.self, kind: .node, length: .any) { request, call in
-            guard !request.mail.isEmpty else { return askStateCoordinators(request, call) }
+            guard !request.mail.isEmpty || !request.delays.isEmpty else { return askStateCoordinators(request, call) }
             call.waitsForOthers()
+            if let asked = DelayRequest(request.delays) {
+                return call.shard.delays.receive(asked, within: .seconds(4)) { reply in
+                    call.answer(WriteShareGroupStateResponse { $0.delays = reply.rawValue })
+                }
+            }
             call.shard.shares.receive(mail: request.mail) { receipt in
                 call.answer(WriteShareGroupStateResponse { $0.receipt = receipt })
             }

@@ -249,9 +249,9 @@ package final class Call: Caller {
     }
 
     /// The connection begins no later request until as many calls of `resumeConnection`.
-    func pauseConnection() { session.pauseRequests() }
+    package func pauseConnection() { session.pauseRequests() }
 
-    func resumeConnection() { session.resumeRequests() }
+    package func resumeConnection() { session.resumeRequests() }
 
     /// Runs `work` on the pool, then `then` on the loop. Later requests of the connection can begin meanwhile.
     package func runOnPool<Result: Sendable>(_ work: @escaping @Sendable () -> Result, then: @escaping (Result) -> Void) {

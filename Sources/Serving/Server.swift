@@ -4,6 +4,7 @@ package import Basics
 package import ClusterImage
 import Configuration
 import Coordinators
+package import Delays
 package import Environment
 import Groups
 package import Listeners
@@ -32,6 +33,7 @@ package final class Server: Sendable {
     let groupDrivers: PerLoop<CoordinatorDriver<GroupCoordinator>>
     let transactionDrivers: PerLoop<CoordinatorDriver<TransactionCoordinator>>
     let shareLoops: ShareLoops
+    let delayLoops: PerLoop<LoopDelays>
     let quotas: SharedQuotas
     /// The longest time that the quota of requests makes a client wait.
     let requestDelayMax: Duration
@@ -41,15 +43,17 @@ package final class Server: Sendable {
     package init(_ replicas: ReplicaService, _ listeners: Listeners, apis: ApiTable, logins: [String: LoginRules]) {
         (node, self.replicas, self.listeners, self.apis, self.logins) = (replicas.node, replicas, listeners, apis, logins)
         let count = node.environment.loops.count
-        (shards, shareLoops) = (PerLoop(count: count), ShareLoops(count: count))
+        (shards, shareLoops, delayLoops) = (PerLoop(count: count), ShareLoops(count: count), PerLoop(count: count))
         (groupDrivers, transactionDrivers) = (PerLoop(count: count), PerLoop(count: count))
         quotas = SharedQuotas(node.configuration.quotaWindow)
         requestDelayMax = .seconds(Int64(node.configuration.int("quota.window.size.seconds")))
     }
 
     /// Creates the shard of each loop; `completion` runs inside the controller's loop when all exist. `equip` gets the share groups
-    /// of the loop of the queues.
-    package func makeShards(equip: @escaping @Sendable (LocalShareGroups) -> Void, _ completion: @escaping @Sendable () -> Void) {
+    /// and the delayed records of the loop of the queues.
+    package func makeShards(
+        equip: @escaping @Sendable (LocalShareGroups, LoopDelays) -> Void, _ completion: @escaping @Sendable () -> Void
+    ) {
         let loops = node.environment.loops
         let limits = Limits(node.configuration, memory: node.environment.memoryBytes)
         let remaining = SharedCounter(loops.count)
@@ -57,7 +61,7 @@ package final class Server: Sendable {
             loop.post {
                 let shard = Shard(loop: loop, server: self, limits: limits)
                 self.shards.set(shard, in: loop)
-                if loop.index == loops.count - 1 { equip(shard.shares) }
+                if loop.index == loops.count - 1 { equip(shard.shares, shard.delays) }
                 self.replicas.addViewer(Confined(shard.updateView, to: loop))
                 if remaining.decrement() == 0 { self.node.controllerLoop.post(completion) }
             }

@@ -7,6 +7,7 @@ import Basics
 import ClusterImage
 import Configuration
 import Coordinators
+package import Delays
 package import Environment
 package import Listeners
 package import Metadata
@@ -45,6 +46,7 @@ package final class Shard {
     let groups: GroupCoordinators
     let transactions: TransactionCoordinators
     package let shares: LocalShareGroups
+    package let delays: LoopDelays
     /// Fetchers for the replicas that follow leaders on other brokers.
     private let fetchers: ReplicaFetchers
     var sessions: FetchSessions
@@ -59,6 +61,7 @@ package final class Shard {
         groups = GroupCoordinators(context, among: server.groupDrivers)
         transactions = TransactionCoordinators(context, groups, among: server.transactionDrivers)
         shares = LocalShareGroups(context, groups, among: server.shareLoops)
+        delays = LoopDelays(context, among: server.delayLoops)
         fetchers = ReplicaFetchers(loop: loop, service: server.replicas)
         sessions = FetchSessions(max: limits.fetchSessionsMax / server.node.environment.loops.count)
         limited = LimitedKinds(context.view.image.quotas)
@@ -87,6 +90,7 @@ package final class Shard {
         groups.updateView()
         transactions.updateView()
         shares.updateView()
+        delays.updateView()
     }
 
     /// What the metrics tell of this loop.
@@ -97,7 +101,7 @@ package final class Shard {
         counters.refusedConnections = connections.refusedCounts
         return LoopSample(
             index: loop.index, counters: counters, connections: connections.counts, requestBytes: connections.heldBytes,
-            groups: groups.samples, transactions: transactions.states, shares: shares.sample)
+            groups: groups.samples, transactions: transactions.states, shares: shares.sample, delays: delays.sample)
     }
 
     /// Responds to all requests in flight, closes all connections, then calls `completion`.
@@ -107,6 +111,7 @@ package final class Shard {
         connections.drain { [self] in
             groups.close()
             shares.close()
+            delays.close()
             transactions.close()
             context.peers.close()
             completion()

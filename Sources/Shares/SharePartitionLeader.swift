@@ -256,6 +256,7 @@ final class SharePartitionLeader {
             // Before the log is looked at, so that no record is missed.
             watchGrowth()
             window.updateLogStart(replica.log.startOffset.rawValue)
+            if replica.hasEmptyBatches.load(ordering: .relaxed) { _ = passVoids() }
             duties?.update()
             readExpiries()
         }
@@ -388,18 +389,18 @@ final class SharePartitionLeader {
     /// Whether the window can be removed, since members are gone and the stored state says all.
     func mayEnd() -> Bool {
         guard cursor == nil, isIdle, !(isKept && isReading) else { return false }
-        passMarkers()
+        if passVoids() { update() }
         return isIdle && !(isKept && isActive && replica.hasRecords)
     }
 
     /// Passes over what the log has behind the last record that is done, if it is nothing for members, such as the end of a transaction.
-    /// No member would come for it, and the group would seem to have a record left.
-    private func passMarkers() {
+    /// No member would come for it, and the group would seem to have a record left. Returns whether there was something.
+    private func passVoids() -> Bool {
         guard case .active = state, window.startOffset == window.endOffset, window.endOffset < readableEnd.rawValue,
             let batches = try? read(from: Offset(window.endOffset), readableEnd, recordsMax: 500, bytesMax: 64 << 10),
-            let descriptions = try? describe(batches), window.passVoids(descriptions)
-        else { return }
-        update()
+            let descriptions = try? describe(batches)
+        else { return false }
+        return window.passVoids(descriptions)
     }
 
     /// Whether the window has nothing that is not in the stored state.

@@ -1,6 +1,8 @@
 // Types of resources that only Martlet has (Docs/decisions/0006). DescribeConfigs returns them as configurations.
 
 extension DescribeConfigsRequest {
+    /// The delayed records of a topic. IncrementalAlterConfigs cancels them.
+    package static let delayedType: Int8 = 118
     /// The definitions of AMQP. IncrementalAlterConfigs changes them.
     package static let amqpType: Int8 = 119
     /// The requests that this broker has refused lately.

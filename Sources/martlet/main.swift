@@ -12,7 +12,7 @@ cluster.subcommands += [TryCommand.spec, ClusterImageCommand.spec]
 // In the order of the help.
 let commands = CommandTable([
     BrokerCommand.spec, ProduceCommand.spec, ConsumeCommand.spec, WorkCommand.spec, QueueCommand.spec, ExchangeCommand.spec,
-    TopicCommand.spec, GroupCommand.spec, OffsetsCommand.spec, DeadLetterCommand.spec, AmqpCommand.spec,
+    TopicCommand.spec, GroupCommand.spec, OffsetsCommand.spec, DeadLetterCommand.spec, ScheduledCommand.spec, AmqpCommand.spec,
     cluster, UserCommand.spec, TokenCommand.spec, AccessCommand.spec, QuotaCommand.spec, TransactionCommand.spec,
     ProfileCommand.spec, DoctorCommand.spec, BenchCommand.spec,
     ConfigCommand.spec, StorageCommand.spec, LogCommand.spec, ProtocolCommand.spec,

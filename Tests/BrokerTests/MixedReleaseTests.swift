@@ -61,16 +61,16 @@ import WireProtocol
             #expect(refused.errorCode == .unsupportedVersion)
             #expect(refused.errorMessage == "The cluster offers no share groups \(reason).")
             #expect(try peer.partitionCount(of: "__transaction_state") == 0)
-            #expect(broker.log.holding("does not offer a feature yet").count == 3)
+            #expect(broker.log.holding("does not offer a feature yet").count == 4)
             #expect(
                 try peer.metric("martlet_feature_waiting", of: 1).contains { $0.contains("transactions") && $0.contains("node 9") })
 
             // The node is upgraded.
-            try broker.registerOthers([9], port: node.port, martletVersion: 1)
+            try broker.registerOthers([9], port: node.port, martletVersion: 2)
             _ = try peer.create("__transaction_state", on: [1])
             #expect(try peer.beginProducer("tx").errorCode == .none)
             _ = try eventually("a member joins") { try join(peer).errorCode == .none ? true : nil }
-            #expect(broker.log.holding("offers a feature now").count == 3)
+            #expect(broker.log.holding("offers a feature now").count == 4)
             #expect(try peer.metric("martlet_feature_waiting", of: 1).isEmpty)
         }
     }
@@ -106,7 +106,7 @@ import WireProtocol
             }
             #expect(found.errorCode == .none)
             #expect(try peer.beginProducer("tx").errorCode == .none)
-            #expect(broker.log.holding("does not offer a feature yet").isEmpty)
+            #expect(broker.log.holding("does not offer a feature yet").allSatisfy { $0.contains("delayed records") })
         }
     }
 }

@@ -148,7 +148,7 @@ def definitions():
         "parameters": [{"vhost": "shop", "component": "shovel", "name": "copy", "value": {"src-uri": "amqp://"}}],
         "policies": [{"vhost": "shop", "name": "ha", "pattern": "", "definition": {"ha-mode": "all", "max-length": 7}}],
         "exchanges": [{"vhost": "shop", "name": "orders", "type": "topic"},
-                      {"vhost": "shop", "name": "later", "type": "x-delayed-message"}],
+                      {"vhost": "shop", "name": "later", "type": "x-recent-history"}],
         "queues": [{"vhost": "shop", "name": "jobs", "durable": True, "arguments": {"x-queue-type": "quorum"}},
                    {"vhost": "lab", "name": ODD, "durable": True, "arguments": {}}],
         "bindings": [{"vhost": "shop", "source": "orders", "destination": "jobs", "destination_type": "queue",

@@ -30,14 +30,7 @@ import Testing
 
     @Test(
         arguments: [("30s", 31_000), ("250", 1250), ("soon", nil), ("-5", nil), ("\(Int64.max)", Int64.max)] as [(String, Int64?)])
-    func `delays and times to live count from the timestamp`(text: String, end: Int64?) throws {
-        #expect(try traits(["martlet-delay": text]).due?.milliseconds == end)
+    func `times to live count from the timestamp`(text: String, end: Int64?) throws {
         #expect(try traits(["martlet-ttl": text]).expiry?.milliseconds == end)
-    }
-
-    @Test(arguments: ["86400000", "1970-01-02T00:00:00Z", "1970-01-02T01:00:00+01:00"])
-    func `a time counts before a delay, and a record lives from then on`(text: String) throws {
-        let found = try traits(["martlet-delay": "1s", "martlet-deliver-at": text, "martlet-ttl": "2s"])
-        #expect(found.due?.milliseconds == 86_400_000 && found.expiry?.milliseconds == 86_402_000)
     }
 }

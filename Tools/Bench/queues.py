@@ -37,9 +37,9 @@ class Node:
     def command(self, *words, check=True):
         return subprocess.run([BINARY, *words, "-q", "-b", self.address], check=check, stdout=subprocess.PIPE, text=True).stdout
 
-    def memory(self):
+    def memory(self, field="VmRSS"):
         with open(f"/proc/{self.process.pid}/status") as status:
-            return next(int(line.split()[1]) for line in status if line.startswith("VmRSS")) / 1024
+            return next(int(line.split()[1]) for line in status if line.startswith(field)) / 1024
 
     def disk(self):
         return int(subprocess.run(["du", "-sm", self.folder], capture_output=True, text=True).stdout.split()[0])

@@ -26,6 +26,7 @@ struct Explanations {
         (DescribeConfigsRequest.rejectionsType, byName(RejectionExplanation.explain)),
         (DescribeConfigsRequest.amqpType, byName(AmqpManagement.explain)),
         (DescribeConfigsRequest.searchType, SearchExplanation.explain),
+        (DescribeConfigsRequest.delayedType, DelayExplanation.explain),
     ]
 
     private static func byName(_ explain: @escaping ExplainNames) -> Explain {

@@ -34,6 +34,9 @@ extension AmqpChannel {
         }
         try client.require(.configure, .exchange(declaration.name))
         let made = try Exchange(declaration)
+        if made.isDelayed, let gap = host.node.featureGaps[.delaysAndIds], gap.isCertain {
+            throw AmqpError(.preconditionFailed, "no delayed exchange can be declared until \(gap.end)")
+        }
         if let alternate = made.alternate {
             try client.require(.read, .exchange(made.name))
             try client.require(.write, .exchange(alternate))

@@ -9,10 +9,10 @@ import Monitoring
 struct RoutedMessage {
     let message: Message
     let isMandatory: Bool
-    let queues: [QueueDefinition]
+    let route: Route
 
     /// What counts while it waits for a commit.
-    var weight: Int { message.weight + queues.count * 104 }
+    var weight: Int { message.weight + (route.queues.count + route.waits.count) * 104 }
 }
 
 /// The publishes of a channel that the client has no ack or nack for.
@@ -114,7 +114,7 @@ extension AmqpChannel {
             if !hidden.isEmpty { properties.headers?["BCC"] = nil }
             return RoutedMessage(
                 message: Message(exchange: name, keys: keys, properties, body: body), isMandatory: publication.isMandatory,
-                queues: virtualHost.route(from: name, keys + hidden, given, steps: &host.routingSteps))
+                route: virtualHost.route(from: name, keys + hidden, given, steps: &host.routingSteps))
         }
     }
 
@@ -155,13 +155,13 @@ extension AmqpChannel {
     /// `then` gets the worst fate that the message has in its queues; the others keep it.
     private func enqueue(_ routed: RoutedMessage, then: @escaping (Fate) -> Void) {
         let message = routed.message
-        if routed.queues.isEmpty, message.exchange.isEmpty, let node = replyBroker(message.keys[0]) {
+        if routed.route.isEmpty, message.exchange.isEmpty, let node = replyBroker(message.keys[0]) {
             if host.mailroom.hasRoom(for: node) {
                 host.mailroom.send(.reply(host: virtualHost.name, address: message.keys[0], message), to: node)
             }
-        } else if routed.queues.isEmpty, !routed.isMandatory {
+        } else if routed.route.isEmpty, !routed.isMandatory {
             host.count(.dropped)
-        } else if routed.queues.isEmpty {
+        } else if routed.route.isEmpty {
             host.count(.returned)
             send(MethodId(60, 50), message) {
                 $0.writeInteger(UInt16(312))
@@ -169,7 +169,7 @@ extension AmqpChannel {
             }
         }
         openCount += 1
-        host.publish(message, to: routed.queues) { [self] fate in
+        host.publish(message, by: routed.route) { [self] fate in
             then(fate)
             openCount -= 1
             if openCount == 0 { for waiter in exchange(&onPublished, with: []) { waiter() } }

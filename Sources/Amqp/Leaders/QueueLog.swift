@@ -43,7 +43,7 @@ final class QueueLog {
 
     func append(_ batch: ByteSlice, then: @escaping (AppendVerdict) -> Void) {
         let operation = AppendOperation(
-            host.context, for: QueueCaller(host.context), count: 1, acks: -1, timeoutMs: 10_000, allowsZstd: false,
+            host.context, for: OwnCaller(host.context), count: 1, acks: -1, timeoutMs: 10_000, allowsZstd: false,
             checkTransaction: { _, _, _, finish in finish(.failure(UnreadableMail())) },
             finish: { [self] operation in
                 if case .stored(let base, _, _) = operation.parts[0].result { keepIfNext(batch, at: base) }
@@ -216,25 +216,5 @@ final class Chunk: Sendable {
             if records[middle].offset.rawValue < offset { low = middle + 1 } else { high = middle }
         }
         return low < records.count && records[low].offset.rawValue == offset ? records[low] : nil
-    }
-}
-
-/// An append that no connection waits for.
-private final class QueueCaller: Caller {
-    private let context: LoopContext
-
-    init(_ context: LoopContext) { self.context = context }
-
-    var canBeAnswered: Bool { true }
-    func waitsForOthers() {}
-    func park(_ onWake: @escaping (WakeReason) -> Void) {}
-    func resumeWork(_ work: () -> Void) { work() }
-
-    func runOnPool<Value: Sendable>(_ work: @escaping @Sendable () -> Value, then: @escaping (Value) -> Void) {
-        context.runOnPool(work, then: then)
-    }
-
-    func runOnPoolInOrder<Value: Sendable>(_ work: @escaping @Sendable () -> Value, then: @escaping (Value) -> Void) {
-        context.runOnPool(work, then: then)
     }
 }

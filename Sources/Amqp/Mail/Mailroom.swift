@@ -166,8 +166,3 @@ final class Mailroom {
         return receipt.finishSlice()
     }
 }
-
-extension ArraySlice {
-    /// A slice keeps what was taken from its front. This frees that when it is more than the rest.
-    mutating func forgetRemoved() { if startIndex > count { self = ArraySlice(map { $0 }) } }
-}

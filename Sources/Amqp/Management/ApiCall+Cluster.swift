@@ -45,7 +45,10 @@ extension ApiCall {
                 "message_stats": .table(.sum(AmqpHost.messageMeasures.map(\.key), of: stats)),
                 "churn_rates": .table(.sum(AmqpHost.churnMeasures.map(\.key), of: nodes.compactMap { $0["churn_rates"]?.table })),
                 "listeners": .list(nodes.flatMap { $0.list("listeners") }),
-                "exchange_types": .list(Exchange.Kind.allCases.map { ["name": .text($0.rawValue), "enabled": .bool(true)] }),
+                "exchange_types": .list(
+                    (Exchange.Kind.allCases.map(\.rawValue) + ["\(Exchange.delayedType)"]).map {
+                        ["name": .text($0), "enabled": .bool(true)]
+                    }),
             ]
             respond(product + overview)
         }

@@ -99,11 +99,11 @@ final class Message: Sendable {
         return writer.finishSlice()
     }
 
-    func append(to builder: inout RecordBatchBuilder, at time: Timestamp) {
+    func append(to builder: inout RecordBatchBuilder, at time: Timestamp, adding headers: [RecordHeader] = []) {
         let envelope = envelope
         builder.append(
             timestamp: time, key: envelope.dropFirst(exchange.bytes.count + 3).prefix(keys[0].bytes.count), value: body,
-            headers: [RecordHeader(key: Message.headerName, value: envelope)])
+            headers: [RecordHeader(key: Message.headerName, value: envelope)] + headers)
     }
 }
 

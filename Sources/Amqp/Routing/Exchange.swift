@@ -25,6 +25,10 @@ final class Exchange {
         case consistentHash = "x-consistent-hash"
     }
 
+    /// The type of an exchange at which messages wait. An argument says how it routes them.
+    static let delayedType: Name = "x-delayed-message"
+    static let delayHeader: Name = "x-delay"
+
     /// Words and arguments in those bindings of one exchange that each message is compared with: by headers, or with `*` or `#`.
     static let comparedMax = 50_000
 
@@ -32,6 +36,7 @@ final class Exchange {
     let id: Uuid
     let declaration: ExchangeDeclaration
     let kind: Kind
+    let isDelayed: Bool
     /// Gets what this exchange routes nowhere.
     var alternate: Name?
     /// Bindings for equal keys. Those of a fanout exchange are under the empty key.
@@ -47,7 +52,12 @@ final class Exchange {
     }
 
     init(_ declaration: ExchangeDeclaration, id: Uuid = .zero) throws(AmqpError) {
-        guard let kind = Kind(rawValue: declaration.type.description) else {
+        isDelayed = declaration.type == Exchange.delayedType
+        let type = isDelayed ? declaration.arguments["x-delayed-type"]?.name : declaration.type
+        guard let kind = type.flatMap({ Kind(rawValue: $0.description) }) else {
+            if isDelayed {
+                throw AmqpError(.preconditionFailed, "Invalid argument, 'x-delayed-type' must be an existing exchange type")
+            }
             throw AmqpError(.preconditionFailed, "unknown exchange type '\(declaration.type)'")
         }
         (self.id, self.declaration, self.kind, alternate) = (
@@ -67,6 +77,12 @@ final class Exchange {
     var weight: Int { 1024 + declaration.arguments.weight }
     var isBound: Bool { !byKey.isEmpty || !compared.isEmpty }
     var bindings: [Binding] { byKey.values.flatMap(\.self) + compared.keys }
+
+    /// The milliseconds for which a message waits here; nil if it does not.
+    func delay(of properties: Properties) -> Int? {
+        guard isDelayed, let value = properties.headers?[Exchange.delayHeader] else { return nil }
+        return (value.number ?? value.string.flatMap { Int($0) }).flatMap { (1...Int(UInt32.max)).contains($0) ? $0 : nil }
+    }
 
     func has(_ binding: Binding) -> Bool { compared[binding] != nil || byKey[indexKey(binding)]?.contains(binding) ?? false }
 

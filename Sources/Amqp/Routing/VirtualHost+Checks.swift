@@ -29,6 +29,7 @@ extension VirtualHost {
         try requireEqual("durable", declaration.isDurable, known.isDurable, resource)
         try requireEqual("internal", declaration.isInternal, known.isInternal, resource)
         try requireEqual("auto_delete", declaration.isAutoDelete, known.isAutoDelete, resource)
+        if exchange.isDelayed { try requireEquivalent("x-delayed-type", declaration.arguments, known.arguments, resource) }
         try requireEquivalent("alternate-exchange", declaration.arguments, known.arguments, resource)
     }
 

@@ -5,6 +5,21 @@
 
 import Basics
 
+/// Where a message goes.
+struct Route {
+    /// A delayed exchange, from which the message goes on later with these keys.
+    struct Wait {
+        let exchange: Exchange
+        let milliseconds: Int
+        let keys: [Name]
+    }
+
+    var queues: [QueueDefinition]
+    var waits: [Wait] = []
+
+    var isEmpty: Bool { queues.isEmpty && waits.isEmpty }
+}
+
 final class VirtualHost {
     /// Keys of one message: its own, and those in the headers CC and BCC.
     static let keysMax = 100
@@ -102,23 +117,29 @@ final class VirtualHost {
 
     /// The queues that get a message, each once, in the same order at every broker. `steps` rises by one for each destination, and for each
     /// word or header that is compared.
-    func route(from name: Name, _ keys: [Name], _ properties: Properties, steps: inout Int) -> [QueueDefinition] {
+    func route(from name: Name, _ keys: [Name], _ properties: Properties, steps: inout Int) -> Route {
         steps += 1
-        if name.isEmpty, keys.count == 1 { return queues[keys[0]].map { [$0] } ?? [] }
-        var (visited, open, found) = (Set<Destination>(), [Destination.exchange(name)], [QueueDefinition]())
+        if name.isEmpty, keys.count == 1 { return Route(queues: queues[keys[0]].map { [$0] } ?? []) }
+        var (visited, open, found) = (Set<Destination>(), [Destination.exchange(name)], Route(queues: []))
         while let next = open.popLast() {
             steps += 1
             guard visited.insert(next).inserted else { continue }
             switch next {
-            case .queue(let name): if let queue = queues[name] { found.append(queue) }
+            case .queue(let name): if let queue = queues[name] { found.queues.append(queue) }
             case .exchange(""): open += keys.map { .queue($0) }
             case .exchange(let name):
                 guard let exchange = exchanges[name] else { continue }
+                if let milliseconds = exchange.delay(of: properties) {
+                    found.waits.append(Route.Wait(exchange: exchange, milliseconds: milliseconds, keys: keys))
+                    continue
+                }
                 steps += exchange.comparedSize * keys.count
                 let destinations = exchange.destinations(keys, properties)
                 open += destinations.isEmpty ? exchange.alternate.map { [.exchange($0)] } ?? [] : destinations
             }
         }
-        return found.sorted { $0.id < $1.id }
+        found.queues.sort { $0.id < $1.id }
+        found.waits.sort { $0.exchange.id < $1.exchange.id }
+        return found
     }
 }

@@ -47,6 +47,11 @@ private struct MetricCheck: Sendable {
             text: "does not offer {feature} until {until}",
             remedy: "end the upgrade, or the move from Apache Kafka: martlet cluster nodes, martlet cluster quorum"),
         MetricCheck(
+            metric: "martlet_delayed_lateness_seconds", severity: .warning, kind: "late-records",
+            text: "has delayed records that are due for {time}",
+            remedy: "their topic has no leader, too few replicas in sync, or is a full queue: the log of the broker names it",
+            applies: { $0 >= 60 }),
+        MetricCheck(
             metric: ClusterProblem.standstillMetric, severity: .warning, kind: ClusterProblem.standstill, subject: "group {group}",
             text: "has committed nothing of topic {topic} for {time}, though records wait",
             remedy: "see `martlet group explain {group}`",

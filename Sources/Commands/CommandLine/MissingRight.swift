@@ -38,10 +38,10 @@ struct MissingRight {
         .topic: [
             .read: [
                 "consume", "work", "bench consume", "topic grep", "topic export", "group reset", "group delete-offsets", "dlq peek",
-                "dlq redrive",
+                "dlq redrive", "scheduled list",
             ],
             .write: ["produce", "bench produce", "topic import", "transaction abort"],
-            .create: ["topic create"], .delete: ["topic delete", "topic delete-records", "dlq purge"],
+            .create: ["topic create"], .delete: ["topic delete", "topic delete-records", "dlq purge", "scheduled cancel"],
             .alter: ["topic add-partitions"], .alterConfigs: ["topic set", "topic unset"], .describeConfigs: ["topic settings"],
         ],
         .group: [

@@ -21,6 +21,8 @@ extension ProduceCommand {
         OptionSpec("--ignore-partition", "Choose partitions by key, and ignore those in the JSON."),
         OptionSpec(
             "-H", "--header", value: "K=V", "Add a header to all records; also K:V, or K for null. May be repeated."),
+        OptionSpec("--delay", value: "TIME", "Let the records appear after this time, such as 30s or 2h."),
+        OptionSpec("--deliver-at", value: "TIME", "Let the records appear at this time, such as 2026-11-21T09:41:25Z."),
         OptionSpec("-Z", "--tombstone", "Write empty values as null."),
         OptionSpec(
             "--acks", "-a", "--request-required-acks", value: "ACKS", choices: ["0", "1", "all"],
@@ -60,7 +62,7 @@ extension Arguments {
         maker.ignoresPartition = has("--ignore-partition")
         maker.emptyIsNull = has("-Z")
         maker.isText = has("--text")
-        maker.headers = try all("-H").map(Arguments.header)
+        maker.headers = try all("-H").map(Arguments.header) + delayHeaders()
         switch value("--input") {
         case nil, "lines": break
         case "json": maker.readsJson = true
@@ -73,6 +75,23 @@ extension Arguments {
             maker.timestamp = time
         }
         return maker
+    }
+
+    private func delayHeaders() throws -> [RecordHeader] {
+        if let text = value("--delay") {
+            guard !has("--deliver-at") else { throw UsageError(description: "--delay and --deliver-at exclude each other") }
+            // A plain number is milliseconds in the header, but no option of a command has that unit by itself.
+            guard text == "0" || Int64(text) == nil, RecordDelay.milliseconds(text) != nil else {
+                throw UsageError(description: "--delay \(text): expected a time with its unit, such as 500ms, 30s or 2h, or level3")
+            }
+            return [RecordHeader(key: RecordDelay.delayHeader, value: ByteSlice(text.utf8))]
+        }
+        guard let text = value("--deliver-at") else { return [] }
+        guard let time = TimeExpression.time(text, now: SystemClock().wallClock) else {
+            throw UsageError(
+                description: "--deliver-at \(text): expected a time such as 2026-11-21T09:41:25Z; --delay counts from now")
+        }
+        return [RecordHeader(key: RecordDelay.timeHeader, value: ByteSlice("\(time.milliseconds)".utf8))]
     }
 
     /// Parses a header. As in kcat, `a:b=c` has the name `a:b`. Without an equals sign, a colon separates name and value.

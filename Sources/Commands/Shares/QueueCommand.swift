@@ -44,7 +44,7 @@ package enum QueueCommand {
             --timeout, by default 30s. With --set, and to a temporary queue, each message waits until the one before is stored.
             """,
         options: ProduceCommand.options.filter {
-            ["-K", "--input", "--lines", "--text", "-D", "-k", "-H", "--report"].contains($0.names[0])
+            ["-K", "--input", "--lines", "--text", "-D", "-k", "-H", "--delay", "--deliver-at", "--report"].contains($0.names[0])
         } + [MessageSender.propertyOption, CommandSpec.hostOption],
         examples: [
             ("seq 10 | martlet queue publish jobs", "send ten messages"),
@@ -153,7 +153,7 @@ package enum QueueCommand {
         let (name, session) = (try arguments.required(0, "QUEUE"), try Session(arguments))
         var found = try FoundQueue.require(name, arguments, session)
         guard let topic = found.topic, !arguments.has("--set") else {
-            if let option = ["-k", "-K", "--report"].first(where: arguments.has) {
+            if let option = ["-k", "-K", "--delay", "--deliver-at", "--report"].first(where: arguments.has) {
                 throw UsageError(description: "\(option) works neither with --set nor for a temporary queue")
             }
             try found.fetchDefinition(session)

@@ -8,7 +8,7 @@ enum Screens {
         "topics": TopicList.show, "new-topic": TopicCreation.show, "topic": TopicRecords.show, "record": RecordPage.show,
         "topic-partitions": TopicDetails.partitions, "topic-groups": TopicDetails.groups, "topic-settings": TopicDetails.settings,
         "topic-produce": ProducePage.show, "topic-delete": TopicRemoval.delete, "topic-empty": TopicRemoval.empty,
-        "dead-letters": DeadLetterPages.show,
+        "dead-letters": DeadLetterPages.show, "topic-delayed": DelayedPage.show,
         "groups": GroupList.show, "group": GroupPage.show, "group-offsets": GroupOffsets.show,
         "share-group": ShareGroupPage.show,
         "queues": QueueList.show, "queue": QueuePage.show, "queue-messages": QueueForms.messages, "queue-publish": PublishPage.show,

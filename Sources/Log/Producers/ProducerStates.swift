@@ -95,6 +95,9 @@ package struct ProducerStates: Sendable {
         guard header.hasProducerId, let producer = producers[header.producerId] else { return .append }
         if header.producerEpoch < producer.epoch { return .fencedEpoch }
         if header.isControl { return verdict(onMarker: batch, of: producer, from: origin) }
+        if case .waitingLog = origin {
+            return producer.batches.last.flatMap { producer.hasPassed(header.baseSequence) ? .duplicate($0) : nil } ?? .append
+        }
         let hasSequence = if case .coordinator = origin { false } else { header.baseSequence >= 0 }
         if hasSequence, let rejection = rejection(of: header, from: producer) { return rejection }
         return producer.transactionStart != .none && !header.isTransactional ? .transactionIsOpen : .append

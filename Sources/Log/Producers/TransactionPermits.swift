@@ -14,13 +14,18 @@ package enum AppendOrigin: Hashable, Sendable {
     case coordinator(permit: UInt64? = nil)
     /// The coordinator that ends a transaction. `version` is the protocol of the transaction, as `transaction.version` counts.
     case marker(version: Int16)
+    /// A waiting log, whose sequence numbers rise and may have gaps. It sends a batch again until it is stored, and no later one before.
+    case waitingLog
     /// The caller has checked the batch.
     case trusted
+
+    /// Whether the limits of a queue can refuse the batch.
+    var needsRoom: Bool { if case .producer = self { true } else { self == .waitingLog } }
 
     fileprivate var permit: UInt64? {
         switch self {
         case .producer(let permit), .coordinator(let permit): permit
-        case .marker, .trusted: nil
+        case .marker, .waitingLog, .trusted: nil
         }
     }
 }

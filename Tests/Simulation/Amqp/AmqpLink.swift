@@ -93,8 +93,9 @@ final class AmqpLink: TransportHandler {
     }
 
     /// The message comes back if it has no queue.
-    func publish(_ body: String, to exchange: String, key: String) {
-        let header = AmqpFields().number(60 << 16, width: 4).number(body.utf8.count, width: 8).number(0, width: 2)
+    func publish(_ body: String, to exchange: String, key: String, headers: AmqpFields? = nil) {
+        let sizes = AmqpFields().number(60 << 16, width: 4).number(body.utf8.count, width: 8)
+        let header = headers.map { sizes.number(1 << 13, width: 2).long($0.bytes) } ?? sizes.number(0, width: 2)
         send(.publish, .reserved.names(exchange, key).bits(1), content: frame(2, header.bytes) + frame(3, Array(body.utf8)))
     }
 

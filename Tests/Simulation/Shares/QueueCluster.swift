@@ -3,6 +3,8 @@
 import Basics
 import Broker
 import ClusterImage
+import Environment
+import WireProtocol
 
 final class QueueCluster {
     let world: World
@@ -48,6 +50,32 @@ final class QueueCluster {
             internet.close(from: machine.name, to: other.name, for: duration)
             internet.close(from: other.name, to: machine.name, for: duration)
         }
+    }
+
+    /// With one partition of three replicas.
+    func create(_ name: String, _ settings: [String: String]) -> Bool {
+        var topic = CreateTopicsRequest.CreatableTopic { ($0.name, $0.numPartitions, $0.replicationFactor) = (name, 1, 3) }
+        for (key, value) in settings.sorted(by: <) + [("min.insync.replicas", "2")] {
+            topic.configs.append(CreateTopicsRequest.CreatableTopicConfig { ($0.name, $0.value) = (key, value) })
+        }
+        let request = CreateTopicsRequest { ($0.timeoutMs, $0.topics) = (10_000, [topic]) }
+        return world.repeated { self.ask(request, version: 5, at: self.brokers[0])?.topics.first?.errorCode == ErrorCode.none }
+    }
+
+    func configure(_ topic: String, _ key: String, _ value: String) -> Bool {
+        let entry = IncrementalAlterConfigsRequest.AlterableConfig { ($0.name, $0.value) = (key, value) }
+        let request = IncrementalAlterConfigsRequest {
+            $0.resources = [.init { ($0.resourceType, $0.resourceName, $0.configs) = (2, topic, [entry]) }]
+        }
+        return ask(request, version: 1, at: brokers[0])?.responses.first?.errorCode == ErrorCode.none
+    }
+
+    func peer(_ name: String, to machine: Machine) -> Peer {
+        Peer(name, world, internet, to: SocketAddress(host: machine.name, port: 9092))
+    }
+
+    func ask<Request: RequestMessage>(_ request: Request, version: Int16, at machine: Machine) -> Request.Response? {
+        peer("operator", to: machine).ask(request, version: version, in: world)
     }
 
     func outcome(_ violations: [String]) -> ProduceAndFetch.SimulationOutcome {

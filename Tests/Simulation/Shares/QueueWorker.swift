@@ -16,7 +16,7 @@ final class QueueWorker {
 
     init(_ name: String, of group: String, at machine: Machine, _ queue: QueueWorld) {
         (self.name, self.group, self.machine, self.queue) = (name, group, machine, queue)
-        peer = queue.peer(name, to: machine)
+        peer = queue.cluster.peer(name, to: machine)
         begin(after: 0)
     }
 

@@ -16,7 +16,7 @@ package final class QueueWorld {
     static let lockTime: Int64 = 5_000_000_000
     private static let limit = 12
 
-    private let cluster: QueueCluster
+    let cluster: QueueCluster
     let oracle = QueueOracle()
     private(set) var topicId = Uuid.zero
     private let groups: [String]
@@ -111,21 +111,12 @@ package final class QueueWorld {
             "martlet.queue.max.records": "\(QueueWorld.limit)", "martlet.queue.overflow": rejects ? "reject" : "drop-oldest",
             "martlet.record.ttl.ms": "\(ttl ?? -1)",
         ]
-        guard create("q", settings),
-            groups.allSatisfy({ create("dlq.\($0)", ["errors.deadletterqueue.group.enable": "true"]) && configure($0) })
+        guard cluster.create("q", settings),
+            groups.allSatisfy({ cluster.create("dlq.\($0)", ["errors.deadletterqueue.group.enable": "true"]) && configure($0) })
         else { return false }
         topicId = cluster.image?.topicIds["q"] ?? .zero
         world.pass(seconds: 1)
         return true
-    }
-
-    private func create(_ name: String, _ settings: [String: String]) -> Bool {
-        var topic = CreateTopicsRequest.CreatableTopic { ($0.name, $0.numPartitions, $0.replicationFactor) = (name, 1, 3) }
-        for (key, value) in settings.sorted(by: <) + [("min.insync.replicas", "2")] {
-            topic.configs.append(CreateTopicsRequest.CreatableTopicConfig { ($0.name, $0.value) = (key, value) })
-        }
-        let request = CreateTopicsRequest { ($0.timeoutMs, $0.topics) = (10_000, [topic]) }
-        return world.repeated { self.ask(request, version: 5, at: self.brokers[0])?.topics.first?.errorCode == ErrorCode.none }
     }
 
     private func configure(_ group: String) -> Bool {
@@ -137,7 +128,7 @@ package final class QueueWorld {
             resource.configs.append(IncrementalAlterConfigsRequest.AlterableConfig { ($0.name, $0.value) = (key, value) })
         }
         let request = IncrementalAlterConfigsRequest { $0.resources = [resource] }
-        return ask(request, version: 1, at: brokers[0])?.responses.first?.errorCode == ErrorCode.none
+        return cluster.ask(request, version: 1, at: brokers[0])?.responses.first?.errorCode == ErrorCode.none
     }
 
     /// Returns whether the message is stored.
@@ -154,7 +145,7 @@ package final class QueueWorld {
                 }
             ]
         }
-        guard let result = ask(request, version: 9, at: leader)?.responses.first?.partitionResponses.first,
+        guard let result = cluster.ask(request, version: 9, at: leader)?.responses.first?.partitionResponses.first,
             !result.errorCode.isError
         else { return false }
         oracle.store(result.baseOffset, expiredAt: [own, ttl].compactMap(\.self).min().map { world.now + $0 * 1_000_000 } ?? .max)
@@ -178,14 +169,6 @@ package final class QueueWorld {
     }
 
     private func start(at machine: Machine) -> Offset? { machine.broker?.replicas.view.topic("q")?.replicas[0]?.log.startOffset }
-
-    func peer(_ name: String, to machine: Machine) -> Peer {
-        Peer(name, world, cluster.internet, to: SocketAddress(host: machine.name, port: 9092))
-    }
-
-    private func ask<Request: RequestMessage>(_ request: Request, version: Int16, at machine: Machine) -> Request.Response? {
-        peer("operator", to: machine).ask(request, version: version, in: world)
-    }
 }
 
 extension Peer {

@@ -7,6 +7,7 @@ enum TopicHead {
         case records = "Records"
         case partitions = "Partitions"
         case groups = "Groups"
+        case delayed = "Delayed"
         case settings = "Settings"
         case produce = "Produce"
         /// Only for a topic that has some.
@@ -52,7 +53,7 @@ enum TopicHead {
     private static func closed(_ topic: TopicInfo, _ tab: Tab?, _ person: Person) -> Html {
         let (deed, operation) =
             switch tab {
-            case .records, .deadLetters: ("read the records of", "read")
+            case .records, .delayed, .deadLetters: ("read the records of", "read")
             case .settings: ("see the settings of", "describe-configs")
             case .produce: ("write to", "write")
             case .partitions, .groups: ("see this of", "describe")

@@ -111,6 +111,10 @@ enum ProduceHandler {
         _ topics: [NamedTopic], _ parts: [AppendOperation.Part], acks: Int16, throttleTime: Duration, _ call: Call
     ) {
         let throttleTime = max(throttleTime, call.recordProduce())
+        for index in parts.indices {
+            guard case .failed(.notDelayed(wasFirst: true)) = parts[index].result else { continue }
+            return call.fail("the first batch of a producer has delayed records, and their topic has not taken them")
+        }
         guard acks != 0 else { return finishWithoutResponse(parts, throttleTime, call) }
         var response = ProduceResponse()
         response.throttleTimeMs = Int32(clamping: throttleTime.wholeMilliseconds)
@@ -184,6 +188,14 @@ enum ProduceHandler {
             ProduceError(
                 code: AppendError.queueIsFull.code,
                 message: "The queue is full: start workers, or raise martlet.queue.max.records or .bytes of the topic.")
+        case .log(.idIsInTransaction):
+            ProduceError(
+                code: AppendError.idIsInTransaction.code,
+                message: "An open transaction has a record with the same martlet-id: try again until it has ended.")
+        case .notDelayed:
+            ProduceError(
+                code: .requestTimedOut,
+                message: "The topic for delayed records has not taken them: martlet cluster health says what it lacks.")
         case .log(let error): ProduceError(code: error.code)
         case .timedOut: ProduceError(code: .requestTimedOut)
         case .refused(let reason): reason as? ProduceError ?? ProduceError(code: .unknownServerError)

@@ -21,11 +21,13 @@ func fuzzBatch(_ bytes: [UInt8]) {
         while let record = try reader.next() {
             records.append(record)
             _ = record.headers
+            _ = try? RecordDelay.due(of: record, sent: record.timestamp, now: Timestamp(milliseconds: 1_800_000_000_000))
         }
     } catch {
         precondition(found == nil, "what was validated does not read: \(error)")
         return
     }
+    for raw in RawRecords(batch.bytes, from: BatchHeader.size) { _ = raw.parts(in: batch.bytes) }
     guard found != nil else { return }
     precondition(records.count == Int(batch.header.recordCount), "a validated batch has the records that it says")
     guard batch.header.baseOffset == .zero else { return }

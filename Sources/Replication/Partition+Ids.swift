@@ -1,0 +1,153 @@
+// One copy of each id. Before the append lane writes to a topic with `martlet.dedup.window.ms`, the pool takes out of the batches all records
+// whose `martlet-id` the log has got within the window. The batches keep their offsets and sequence numbers.
+//
+// Rule: a batch that has lost a record is acknowledged when the high watermark has passed it, and with it the first copy.
+
+package import Basics
+import Bytes
+package import Environment
+import Log
+import Records
+import Synchronization
+
+package struct IdRules: Sendable {
+    /// In milliseconds.
+    let window: Int64
+    let environment: Environment
+    let time: @Sendable () -> Timestamp
+
+    package init(window: Int64, environment: Environment, time: @escaping @Sendable () -> Timestamp) {
+        (self.window, self.environment, self.time) = (window, environment, time)
+    }
+}
+
+extension Partition {
+    /// Nil for a partition that stores all records.
+    package func setIdRules(_ rules: IdRules?) {
+        state.withLock { state in
+            if rules?.window != state.idRules?.window { state.idFilter = nil }
+            state.idRules = rules
+        }
+    }
+
+    /// Appends what is left of `requests`. The caller has the lane.
+    func appendFirstCopies(_ requests: [AppendRequest], _ epoch: LeaderEpoch, _ rules: IdRules, on loop: any EventLoop) {
+        let filter = state.withLock { state in
+            if let known = state.idFilter, known.epoch == epoch { return known }
+            let made = IdFilter(rules, epoch)
+            state.idFilter = made
+            return made
+        }
+        rules.environment.pool.run {
+            let turn = filter.filter(requests, self.log, self.traffic)
+            loop.post { self.finish(turn, reserved: requests.byteCount, epoch, on: loop) }
+        }
+    }
+
+    private func finish(_ turn: IdFilter.Turn, reserved: Int, _ epoch: LeaderEpoch, on loop: any EventLoop) {
+        let leads = state.withLock { state in
+            if state.leader?.epoch == epoch { state.queue.insert(contentsOf: turn.later, at: 0) }
+            return state.leader?.epoch == epoch
+        }
+        let kept = turn.appended + turn.later
+        if turn.appended.contains(where: { $0.batch.header.recordCount == 0 }) { hasEmptyBatches.store(true, ordering: .relaxed) }
+        folder.returnSpace(max(0, reserved - (leads ? kept.byteCount : 0)))
+        for (request, error) in turn.rejected + (leads ? [] : kept.map { ($0, .notLeader) }) {
+            request.completion(.done(.rejected(error)))
+        }
+        guard leads, !turn.appended.isEmpty else { return decide(on: loop) }
+        appendWithinLimits(turn.appended, epoch, on: loop)
+    }
+}
+
+/// Only the thread that works for the append lane calls.
+final class IdFilter: Sendable {
+    /// What becomes of the requests of one use of the lane.
+    struct Turn: Sendable {
+        var appended: [AppendRequest] = []
+        var rejected: [(AppendRequest, AppendError)] = []
+        /// They depend on what the log makes of the others.
+        var later: [AppendRequest] = []
+    }
+
+    private enum Outcome {
+        case append(AppendRequest)
+        case reject(AppendError)
+        case later
+    }
+
+    let epoch: LeaderEpoch
+    private let rules: IdRules
+    private let refused = RefusedBatches()
+    /// With the time of the last turn, at which the batches have come that the index has not read.
+    private let state: Mutex<(index: IdIndex, lastTurn: Timestamp?)>
+
+    init(_ rules: IdRules, _ epoch: LeaderEpoch) {
+        var random = RandomSourceGenerator(rules.environment.random)
+        (self.rules, self.epoch) = (rules, epoch)
+        state = Mutex((IdIndex(window: rules.window, hash: SipHash(key: (random.next(), random.next()))), nil))
+    }
+
+    func filter(_ requests: [AppendRequest], _ log: PartitionLog, _ traffic: TopicTraffic) -> Turn {
+        state.withLock { state in
+            do throws(StorageError) {
+                try state.index.follow(log, arrival: state.lastTurn, now: rules.time())
+            } catch {
+                return Turn(rejected: requests.map { ($0, .storage(error)) })
+            }
+            let now = rules.time()
+            traffic.forgot(ids: exchange(&state.index.lostCount, with: 0))
+            state.lastTurn = now
+            var (turn, ids) = (Turn(), Set<SipHash.Digest>())
+            for (number, request) in requests.enumerated() {
+                // A repeated batch is answered as the first one was.
+                let isRepeated = if case .duplicate = log.verdict(on: request.batch, from: request.origin) { true } else { false }
+                let isPassed = isRepeated || request.batch.header.isControl
+                switch isPassed ? .append(request) : filter(request, state.index, &ids, now, traffic) {
+                case .append(let request): turn.appended.append(request)
+                case .reject(let error): turn.rejected.append((request, error))
+                case .later: turn.later = Array(requests[number...])
+                }
+                // The end of a transaction changes what its ids count for.
+                if request.batch.header.isControl { turn.later = Array(requests[(number + 1)...]) }
+                if !turn.later.isEmpty { break }
+            }
+            return turn
+        }
+    }
+
+    /// `earlier` has the ids of the batches that this turn appends.
+    private func filter(
+        _ request: AppendRequest, _ index: IdIndex, _ earlier: inout Set<SipHash.Digest>, _ now: Timestamp, _ traffic: TopicTraffic
+    ) -> Outcome {
+        let header = request.batch.header
+        var (own, timed, isLater, isOpen) = (Set<SipHash.Digest>(), Set<Int>(), false, false)
+        do throws(RecordError) {
+            var number = -1
+            let selection = try request.batch.selectRecords { record, _ in
+                number += 1
+                guard let digest = index.digest(of: record) else { return true }
+                isLater = isLater || earlier.contains(digest)
+                let finding = index.find(digest, at: now)
+                if case .open(let owner) = finding, !header.isTransactional || owner != header.producerId { isOpen = true }
+                if index.needsTime(record, at: now) { timed.insert(number) }
+                return finding == .new && own.insert(digest).inserted
+            }
+            guard !isLater else { return .later }
+            guard !refused.isOvertaken(by: header, at: rules.environment.clock.now) else { return .reject(.idIsInTransaction) }
+            refused.record(header, isRefused: isOpen, at: rules.environment.clock.now)
+            guard !isOpen else { return .reject(.idIsInTransaction) }
+            earlier.formUnion(own)
+            guard !selection.isWhole || !timed.isEmpty else { return .append(request) }
+            let time = RecordHeader(key: IdIndex.seenHeader, value: ByteSlice("\(now.milliseconds)".utf8))
+            var reduced = request
+            reduced.batch = try request.batch.reduced(to: selection) { timed.contains($0) ? time : nil }
+            if !selection.isWhole, request.acks == 1 { reduced.acks = -1 }
+            traffic.dropped(copies: Int(header.recordCount - reduced.batch.header.recordCount))
+            return .append(reduced)
+        } catch {
+            // The batch was validated, so a codec lacks memory.
+            return .reject(.storage(.malformed(path: "", reason: "cannot read the ids of a batch: \(error)")))
+        }
+    }
+}

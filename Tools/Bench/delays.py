@@ -1,0 +1,84 @@
+"""Delayed records on one node, of 100 bytes each: how late single ones are, a million that are due within one second, and ten
+million that wait. The topics have the time of the append as timestamp, so that lateness is that of the broker.
+"""
+import os
+import random
+import subprocess
+import tempfile
+import time
+
+from confluent_kafka import Producer
+
+from measuring import BINARY
+from queues import Node
+
+BURST = int(os.environ.get("BURST", "1000000"))
+PENDING = int(os.environ.get("PENDING", "10000000"))
+
+
+def now():
+    return time.time_ns() // 1_000_000
+
+
+def row(text, value):
+    print(f"| {text} | {value} |", flush=True)
+
+
+def send(node, topic, dues):
+    """Returns the records a second."""
+    node.command("topic", "create", topic, "-c", "message.timestamp.type=LogAppendTime")
+    producer = Producer({"bootstrap.servers": node.address, "enable.idempotence": True, "linger.ms": 20, "log_level": 0,
+                         "queue.buffering.max.messages": 1_000_000})
+    began, count = time.monotonic(), 0
+    for count, due in enumerate(dues, 1):
+        text = b"%d" % due
+        producer.produce(topic, text.ljust(100), headers=[("martlet-deliver-at", text)])
+        if count % 500_000 == 0:
+            assert producer.flush(120) == 0
+    assert producer.flush(120) == 0
+    return count / (time.monotonic() - began)
+
+
+def lateness(node, topic, count):
+    """In milliseconds, sorted."""
+    words = [BINARY, "consume", topic, "--offset", "start", "-n", str(count), "-f", "%T %s\\n", "-b", node.address]
+    lines = subprocess.run(words, check=True, stdout=subprocess.PIPE).stdout.splitlines()
+    late = sorted(int(appeared) - int(due) for appeared, due in map(bytes.split, lines))
+    assert len(late) == count and late[0] >= 0
+    return f"{late[count // 2]:,} / {late[count * 99 // 100]:,} / {late[-1]:,}"
+
+
+def singles(node, topic):
+    first = now() + 2000
+    send(node, topic, range(first, first + 200 * 37, 37))
+    return lateness(node, topic, 200)
+
+
+def measure():
+    with tempfile.TemporaryDirectory() as folder:
+        node = Node(folder)
+        node.start()
+        try:
+            row("200 single records: ms late, median / p99 / most", singles(node, "single"))
+            first = now() + 5000 + BURST // 100
+            send(node, "burst", (first + number * 1000 // BURST for number in range(BURST)))
+            time.sleep(max(0, first + 5000 - now()) / 1000)
+            row(f"{BURST:,} due within one second: ms late", lateness(node, "burst", BURST))
+            row("MiB of memory after that", round(node.memory("RssAnon")))
+            first = now() + 60_000 + PENDING // 100
+            rate = send(node, "pending", (first + random.randrange(3_600_000) for _ in range(PENDING)))
+            row(f"{PENDING:,} due at random within an hour: records a second that a Python producer sends", f"{rate:,.0f}")
+            row("MiB of memory while they wait", round(node.memory("RssAnon")))
+            node.stop()
+            node.start()
+            began = time.monotonic()
+            node.command("scheduled", "list")
+            row("seconds until they are counted after a restart", f"{time.monotonic() - began:.1f}")
+            time.sleep(max(0, first - now()) / 1000)
+            row("the first 150,000 of them: ms late", lateness(node, "pending", min(150_000, PENDING // 60)))
+            row("MiB of memory meanwhile", round(node.memory("RssAnon")))
+        finally:
+            node.stop()
+
+
+PARTS = {"delays": measure}
