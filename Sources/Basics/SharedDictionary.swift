@@ -28,10 +28,7 @@ package struct SharedDictionary<Key: Hashable & Sendable, Value: Sendable>: Sequ
         @inlinable _modify {
             let part = part(of: key)
             let before = parts[part].count
-            defer {
-                storedCount += parts[part].count - before
-                if storedCount > 4 * parts.count * parts.count { split() }
-            }
+            defer { recount(part, before) }
             yield &parts[part][key]
         }
     }
@@ -40,9 +37,11 @@ package struct SharedDictionary<Key: Hashable & Sendable, Value: Sendable>: Sequ
     package subscript(key: Key, default value: @autoclosure () -> Value) -> Value {
         get { self[key] ?? value() }
         _modify {
-            if self[key] == nil { self[key] = value() }
+            let part = part(of: key)
+            let before = parts[part].count
+            defer { recount(part, before) }
             // The value changes in its place, without a copy.
-            yield &parts[part(of: key)][key, default: value()]
+            yield &parts[part][key, default: value()]
         }
     }
 
@@ -54,6 +53,12 @@ package struct SharedDictionary<Key: Hashable & Sendable, Value: Sendable>: Sequ
         guard parts[part][key] != nil else { return nil }
         storedCount -= 1
         return parts[part].removeValue(forKey: key)
+    }
+
+    /// After a change of a part that had `before` elements.
+    @inlinable mutating func recount(_ part: Int, _ before: Int) {
+        storedCount += parts[part].count - before
+        if storedCount > 4 * parts.count * parts.count { split() }
     }
 
     @inlinable mutating func split() {

@@ -30,6 +30,8 @@ public struct Uuid: Hashable, Comparable, Sendable, CustomStringConvertible {
     public static func < (left: Uuid, right: Uuid) -> Bool { (left.high, left.low) < (right.high, right.low) }
 
     private static let alphabet = Array("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_".utf8)
+    /// The place of each byte in the alphabet, or -1.
+    private static let values = (0...UInt8.max).map { alphabet.firstIndex(of: $0) ?? -1 }
 
     /// The text form with 22 characters, as the tools of Kafka print it.
     public var description: String {
@@ -51,12 +53,12 @@ public struct Uuid: Hashable, Comparable, Sendable, CustomStringConvertible {
 
     /// Parses the text form. Returns nil unless it has 22 characters of the alphabet and the last four bits are zero.
     public init?(_ text: String) {
-        let characters = Array(text.utf8)
+        let characters = text.utf8
         guard characters.count == 22 else { return nil }
         var high: UInt64 = 0
         var low: UInt64 = 0
         for (index, character) in characters.enumerated() {
-            guard let value = Uuid.alphabet.firstIndex(of: character) else { return nil }
+            guard case let value = Uuid.values[Int(character)], value >= 0 else { return nil }
             let bits = index == 21 ? 2 : 6
             if index == 21, value & 15 != 0 { return nil }
             high = high << UInt64(bits) | low >> UInt64(64 - bits)

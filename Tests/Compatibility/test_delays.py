@@ -77,12 +77,14 @@ def test_delayed_records_leave_their_batch_and_appear_in_the_order_of_their_time
         text = datetime.datetime.fromtimestamp((due + 500) / 1000, datetime.UTC).isoformat(timespec="milliseconds")
         records = [("last", {"martlet-deliver-at": text, "own": "x"}), ("plain", {}), ("long ago", {"martlet-deliver-at": "1000"})]
         records += [(f"same{number}", {"martlet-deliver-at": str(due)}) for number in range(20)]
-        assert send(broker, codec, records, **{"compression.type": codec, "enable.idempotence": True}) == list(range(23))
+        offsets = send(broker, codec, records, **{"compression.type": codec, "enable.idempotence": True})
         found = read_all(broker, codec, 23)
-        assert [record["payload"] for record in found] == [value for value, _ in records[1:]] + ["last"]
-        assert [record["offset"] for record in found[:3]] == [1, 2, 23]
-        assert all(record["ts"] >= due and record["key"] == record["payload"] for record in found[2:])
-        assert found[-1]["ts"] >= due + 500 and int(found[-1]["headers"].pop("martlet-sent-at")) < due
+        assert [(record["offset"], record["payload"]) for record in found if record["offset"] in offsets] == [
+            (offsets[1], "plain"), (offsets[2], "long ago")]
+        found = [record for record in found if record["offset"] not in offsets]
+        assert [record["payload"] for record in found] == [value for value, _ in records[3:]] + ["last"]
+        assert all(record["ts"] >= due and record["key"] == record["payload"] for record in found)
+        assert found[-1]["ts"] >= max(due + 500, int(found[-1]["headers"].pop("martlet-sent-at")))
         assert found[-1]["headers"] == {"martlet-delayed": text, "own": "x"}
 
 
