@@ -225,9 +225,9 @@ private struct Senders: Sendable {
         /// A batch whose delays count from its arrival can have other records for a day when it comes again.
         var count: Int32
 
-        /// Sequence numbers wrap, so half of them count as later.
+        /// Sequence numbers wrap, and a producer may send a billion records between two parcels: only near ones count as later.
         func precedes(_ other: Mark) -> Bool {
-            epoch == other.epoch ? (1...Int32.max / 2).contains((other.sequence &- sequence) & .max) : epoch < other.epoch
+            epoch == other.epoch ? (1...1_000_000).contains((other.sequence &- sequence) & .max) : epoch < other.epoch
         }
     }
 

@@ -41,6 +41,8 @@ package final class AppendOperation {
         package let partition: Int32
         /// Nil until it is known.
         package fileprivate(set) var result: AppendOutcome?
+        /// Its delayed records are on their way, which has a timeout of its own.
+        fileprivate var isDelaying = false
     }
 
     /// Finds out whether a batch of a transaction may be appended, and as what. Calls the closure once, at once or later.
@@ -139,7 +141,7 @@ package final class AppendOperation {
         timer = context.loop.schedule(at: context.loop.now + .milliseconds(Int64(max(0, timeoutMs)))) { [weak self] in
             guard let self else { return }
             timer = nil
-            for part in parts.indices { fail(part, .timedOut) }
+            for part in parts.indices where !parts[part].isDelaying { fail(part, .timedOut) }
         }
     }
 
@@ -175,7 +177,9 @@ package final class AppendOperation {
     /// duplicate has lost nothing. No later batch of the client begins meanwhile.
     @inline(never)
     private func split(_ batch: RecordBatch, _ replica: Partition, _ part: Int) {
-        guard let topic = parts[part].topic else { preconditionFailure("a batch is validated for its topic") }
+        // The operation may have timed out while the pool validated.
+        guard let topic = parts[part].topic, parts[part].result == nil else { return }
+        parts[part].isDelaying = true
         let split = DelaySplit(
             batch: batch, configuration: topic.configuration, now: context.node.wallClock,
             guardedNow: context.replicas.local.maintenance.time(),
@@ -186,7 +190,7 @@ package final class AppendOperation {
             case .success(nil): failDelay(of: batch, part)
             case .success(var found?) where found.delayed.isEmpty:
                 found.rest.hasDelay = false
-                append(found.rest, replica, part)
+                append(rest: found.rest, replica, part)
             case .success(let found?): predict(found, replica, part)
             }
         }
@@ -203,7 +207,7 @@ package final class AppendOperation {
                 switch result {
                 case nil: store(found, replica, part)
                 case .rejected(let error): fail(part, .log(error))
-                case .appended, .duplicate: append(found.rest, replica, part)
+                case .appended, .duplicate: append(rest: found.rest, replica, part)
                 }
                 caller.resumeConnection()
             }, to: context.loop)
@@ -222,14 +226,19 @@ package final class AppendOperation {
             context.storeDelayed(parcel, .milliseconds(timeout)) { [self] in
                 (remaining, areStored) = (remaining - 1, areStored && $0)
                 guard remaining == 0 else { return }
-                areStored ? append(found.rest, replica, part) : failDelay(of: found.rest, part)
+                areStored ? append(rest: found.rest, replica, part) : failDelay(of: found.rest, part)
                 caller.resumeConnection()
             }
         }
     }
 
+    private func append(rest: RecordBatch, _ replica: Partition, _ part: Int) {
+        parts[part].isDelaying = false
+        append(rest, replica, part)
+    }
+
     private func failDelay(of batch: RecordBatch, _ part: Int) {
-        let wasFirst = batch.header.hasProducerId && batch.header.baseSequence == 0 && parts[part].result == nil
+        let wasFirst = batch.header.hasProducerId && batch.header.baseSequence == 0
         if wasFirst { caller.pauseConnection() }
         fail(part, .notDelayed(wasFirst: wasFirst))
     }
