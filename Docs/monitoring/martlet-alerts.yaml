@@ -199,6 +199,14 @@ groups:
           summary: "{{ $value }} connections of AMQP cannot publish at {{ $labels.instance }}"
           description: "A disk is full, or the memory for temporary queues. The log of the node says which."
           runbook: "Docs/monitoring/alerts.md#martletpublishersblocked"
+      - alert: MartletDelayedRecordsLate
+        expr: martlet_delayed_lateness_seconds > 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Delayed records at {{ $labels.instance }} are due for {{ $value | humanizeDuration }}"
+          description: "Their topic does not take them. The log of the node names it."
+          runbook: "Docs/monitoring/alerts.md#martletdelayedrecordslate"
       - alert: MartletTransactionHangs
         expr: martlet_late_transactions > 0
         for: 10m
