@@ -119,7 +119,7 @@ import Testing
         #expect(try broker.martlet("produce", "arrivals", input: Data("v\n".utf8)).code == 0)
         let times = try broker.martlet("consume", "arrivals", "-e", "--property", "print.timestamp=true")
         #expect(times.text.hasPrefix("LogAppendTime:") && times.text.hasSuffix("\tv\n"), "\(times.text)")
-        let idle = try broker.martlet("consume", "t", "--from-beginning", "--timeout-ms", "2000")
+        let idle = try broker.martlet("consume", "t", "--from-beginning", "--timeout-ms", "10000")
         #expect(idle.code == 0 && idle.text == "v\n", "\(idle.errors)")
         let date = try broker.martlet("produce", "t", "--timestamp", "2020-01-01T10:20:30.456Z", input: Data("d\n".utf8))
         #expect(date.code == 0)

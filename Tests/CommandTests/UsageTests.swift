@@ -25,6 +25,7 @@ import Testing
             ["protocol"], ["completion"], ["doctor"], ["bench", "produce"], ["bench", "consume"], ["topic", "grep"],
             ["topic", "export"], ["topic", "import"], ["queue", "declare"], ["queue", "bind"], ["queue", "move"],
             ["exchange", "declare"], ["exchange", "publish"], ["amqp", "import"], ["amqp", "user", "set"], ["amqp", "close"],
+            ["scheduled", "list"], ["scheduled", "cancel"],
         ] {
             let run = try Program.run(path + ["--help"])
             #expect(run.code == 0 && run.errors.isEmpty, "\(path)")

@@ -233,8 +233,9 @@ def test_the_controller_decides_by_the_rights_of_the_client(tmp_path):
         for number, address in enumerate(addresses):
             run(address, "alice", "topic", "create", f"a{number}")
             run(address, "alice", "topic", "create", f"b{number}", code=4)
-        topics = run(addresses[1], "admin", "topic", "list", "--no-headers").splitlines()
-        assert [line.split()[0] for line in topics] == ["a0", "a1", "a2"]
+        # Whoever answers may be a moment behind.
+        topics = until(lambda: "a2" in (found := run(addresses[1], "admin", "topic", "list", "--no-headers")) and found, 60)
+        assert [line.split()[0] for line in topics.splitlines()] == ["a0", "a1", "a2"]
     finally:
         for process in processes:
             process.kill()

@@ -61,7 +61,7 @@ def test_every_screen_opens_without_a_complaint_of_the_browser(shop, browser):
     screens = {
         "": "All is well", "topics": "orders.dlq", "new-topic": "Replicas of each", "topic?name=orders": "order 999",
         "topic-partitions?name=orders": "in sync", "topic-groups?name=orders": "billing",
-        "topic-settings?name=orders&all=1": "retention.ms",
+        "topic-settings?name=orders&all=1": "retention.ms", "topic-delayed?name=orders": "No record waits",
         "topic-produce?name=orders": "Write the record", "topic-delete?name=orders": "1,000 records",
         "record?name=orders&partition=0&offset=0": "trace", "groups": "billing", "group?name=billing": "Nobody reads",
         "group-offsets?name=billing": "Go on reading", "brokers": "Broker 1", "broker?id=1": "Log directories",
@@ -117,7 +117,9 @@ def test_a_record_leads_to_its_neighbours_over_the_markers_of_transactions(shop)
         link = re.search(rf'href="[^"]+offset=(\d+)">{title}</a>', page)
         return link and int(link[1])
 
-    assert [neighbour(0, "Older"), neighbour(0, "Newer"), neighbour(2, "Older"), neighbour(2, "Newer")] == [None, 2, 0, None]
+    # A page looks for the older record only for a moment.
+    wanted = {(0, "Older"): None, (0, "Newer"): 2, (2, "Older"): 0, (2, "Newer"): None}
+    until(lambda: {link: neighbour(*link) for link in wanted} == wanted, 60, "each record leads to its neighbour")
     until(lambda: re.search(r">books</a>.*?>committed<", ask(port(shop), "/console/transactions")[2].decode()), 60,
           "the end of the transaction is called committed")
 
@@ -276,7 +278,9 @@ def test_a_marker_of_a_transaction_is_nothing_to_read(shop):
     run(shop, "topic", "create", "paid")
     run(shop, "produce", "paid", "--transactional-id", "shop", input="1\n2\n")
     run(shop, "group", "reset", "auditors", "paid", "--to-offset", "2", "--execute")
-    assert run(shop, "offsets", "-g", "auditors", "--no-headers").split()[3:6] == ["2", "3", "0"]
+    # The marker is written after the producer has its response.
+    row = until(lambda: (found := run(shop, "offsets", "-g", "auditors", "--no-headers").split())[4] == "3" and found, 60)
+    assert row[3:6] == ["2", "3", "0"]
     assert "Up to date." in ask(port(shop), "/console/group?name=auditors")[2].decode()
 
 
@@ -489,7 +493,8 @@ def test_an_address_with_impossible_numbers_is_harmless(shop):
 def test_people_see_who_is_connected_and_close_a_connection(shop, browser):
     consumer = Consumer({"bootstrap.servers": shop.address, "group.id": "g", "client.id": "till-7"})
     consumer.subscribe(["orders"])
-    consumer.poll(1)
+    # By then it has exchanged its first connection for those that stay.
+    until(lambda: consumer.poll(0.1) or consumer.assignment(), 60, "the consumer is a member")
     browser.open(shop.console + "clients?q=till")
     assert "till-7" in browser.text() and "confluent-kafka" in browser.text()
     page = ask(port(shop), "/console/clients?q=till")[2].decode()

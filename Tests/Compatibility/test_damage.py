@@ -179,7 +179,7 @@ def test_records_that_are_lost_with_the_recovery_points_are_named(make_broker):
     admin.create_topics([NewTopic("t", 1, 1)])["t"].result(30)
     fill(broker.address, "t", 5)
     marks = broker.folder / "replication-offset-checkpoint"
-    until(lambda: "t 0 5" in marks.read_text().splitlines())
+    until(lambda: marks.exists() and "t 0 5" in marks.read_text().splitlines())
     broker.kill()
     log = broker.folder / "t-0" / f"{0:020}.log"
     log.write_bytes(log.read_bytes()[:-10])

@@ -144,13 +144,13 @@ def test_a_token_ends_and_gets_no_other_one(make_guarded):
     alice = Client(guarded, "alice")
     _, _, name, secret = alice.create()
     token, login = new_token(guarded)
-    # A connection with a token ends with it.
-    assert guarded.command("token", "expire", token["id"], "--in", "3s", user="alice", password=PASSWORDS["alice"]).returncode == 0
     martlet(guarded.guarded, "t", login)
     ended = guarded.metric("martlet_login_sessions_ended_total", "CLIENTS")
+    # A connection with a token ends with it.
+    assert guarded.command("token", "expire", token["id"], "--in", "8s", user="alice", password=PASSWORDS["alice"]).returncode == 0
     client = RawClient(guarded.guarded)
     code, life = client.scram(login.user, login.password)
-    assert code == 0 and 0 < life <= 3000
+    assert code == 0 and 0 < life <= 8000
     until(lambda: guarded.metric("martlet_login_sessions_ended_total", "CLIENTS") > ended, 30)
     assert not client.metadata()
     done = guarded.command("topic", "list", user=login.user, password=login.password, mechanism="SCRAM-SHA-256")

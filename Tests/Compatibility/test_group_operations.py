@@ -56,8 +56,8 @@ def test_a_group_is_explained(cluster, tmp_path, protocol):
         until(lambda: "rebalance-ended" in kinds(cluster))
         told = martlet(cluster, "group", "set", "g", "consumer.session.timeout.ms=50s").stderr
         assert ("has no effect on group g, since it is a classic group" in told) == (protocol == "classic"), told
-        found = members(cluster, "g")[0]
-        assert found["stale"] is False and 0 <= found["last_heard_seconds"] < 3
+        found = until(lambda: next((m for m in members(cluster, "g") if m["last_heard_seconds"] < 3), None), 30)
+        assert found["stale"] is False and found["last_heard_seconds"] >= 0
     until(lambda: "member-left" in kinds(cluster))
     martlet(cluster, "group", "reset", "g", "--to-earliest", "--execute")
     assert kinds(cluster)[-1] == "offsets-set"
@@ -70,17 +70,18 @@ def test_a_group_is_explained(cluster, tmp_path, protocol):
 
 def test_a_silent_member_is_marked_and_then_put_out(cluster, tmp_path):
     fill(cluster, "t", 1, 10)
-    with running(cluster, tmp_path / "out") as process:
+    # It is stale in the second half of its session, and two commands must see that.
+    with running(cluster, tmp_path / "out", "-X", "session.timeout.ms=14000") as process:
         until(lambda: owned(cluster) == [1])
         pause(process)
         try:
-            until(lambda: [m["stale"] for m in members(cluster, "g")] == [True], 10)
+            until(lambda: [m["stale"] for m in members(cluster, "g")] == [True], 20)
             assert "(stale)" in martlet(cluster, "group", "members", "g").stdout
-            until(lambda: "member-fenced" in kinds(cluster), 15)
+            until(lambda: "member-fenced" in kinds(cluster), 20)
         finally:
             go_on(process)
     fenced = [event for event in explained(cluster)["events"] if event["event"] == "member-fenced"]
-    assert "session timeout of 6000 ms" in fenced[0]["reason"]
+    assert "session timeout of 14000 ms" in fenced[0]["reason"]
 
 
 @pytest.mark.parametrize("protocol", PROTOCOLS)

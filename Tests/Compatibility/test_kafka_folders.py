@@ -9,7 +9,7 @@ import confluent_kafka.admin
 import pytest
 
 import recorded
-from conftest import BINARY
+from conftest import BINARY, until
 
 SUFFIX = {"clean": "", "crashed": "-crashed", "torn": "-torn"}
 # What the node had that keeps old records and what it knew of their producers.
@@ -221,10 +221,11 @@ def test_what_is_added_lies_as_kafka_would_lay_it(make_broker_on, tmp_path):
     before = files_below(folder)
     broker = make_broker_on(folder, *SETTINGS)
     timestamp = 1_795_250_000_000
-    producer = confluent_kafka.Producer({"bootstrap.servers": broker.address, "linger.ms": 200})
+    # One batch, which leaves when it is full: a flush would send whatever is there at that moment.
+    producer = confluent_kafka.Producer({"bootstrap.servers": broker.address, "linger.ms": 30_000, "batch.num.messages": 3})
     for number in range(3):
         producer.produce("mixed", f"value {number}".encode(), f"key {number}".encode(), 0, timestamp=timestamp + number)
-    assert producer.flush(20) == 0
+    until(lambda: producer.poll(0.05) >= 0 and len(producer) == 0, 60, "the batch is acknowledged")
     reader = consumer(broker, "read_uncommitted")
     _, end = reader.get_watermark_offsets(confluent_kafka.TopicPartition("mixed", 0), timeout=20)
     reader.close()

@@ -77,9 +77,10 @@ def test_requests_that_stop_half_way_take_no_more_memory_than_their_limit(make_b
         idle = 0 if sent else idle + 1
         if not sent:
             time.sleep(0.05)
-    held_bytes = figures(broker)["martlet_request_bytes_held"]
+    # A broker that stood still for that second has yet to read what the kernel took.
+    held_bytes = until(lambda: (found := figures(broker)["martlet_request_bytes_held"]) > 20_000_000 and found, 60)
     # One request of each loop may go beyond the limit.
-    assert 20_000_000 < held_bytes < 34_000_000 + 5_000_000 * os.cpu_count()
+    assert held_bytes < 34_000_000 + 5_000_000 * os.cpu_count()
     assert broker.resident_kib() - before < 100 * 1024
     # Others are served, and large requests when there is room again.
     produced = subprocess.run([BINARY, "produce", "t", "-b", broker.address], input=b"small\n", timeout=30)

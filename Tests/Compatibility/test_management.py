@@ -51,7 +51,8 @@ def salted(password, algorithm):
 def test_an_autoscaler_sees_the_length_of_a_queue_and_its_rate(amqp, api):
     channel = connect(amqp).channel()
     channel.confirm_delivery()
-    for name, is_temporary in [("jobs", False), ("jobs.fast", True), ("other", False)]:
+    # A rate is that of the last five to ten seconds: its queue comes last, when the broker has made its own topics.
+    for name, is_temporary in [("other", False), ("jobs.fast", True), ("jobs", False)]:
         publish(channel, declare(channel, name, is_temporary), "a", "b", "c")
         channel.basic_get(name)
         assert api.length(name) == (2, 1)

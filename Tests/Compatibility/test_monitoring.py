@@ -118,10 +118,11 @@ def use(nodes):
 def test_prometheus_finds_every_series_of_the_dashboard_and_the_alerts(three, prometheus):
     use(three)
     until(lambda: prometheus('martlet_group_lag_records{group="readers",topic="orders"} == 15'), 30, "the lag of the group")
-    assert prometheus('martlet_group_lag_seconds{group="readers",topic="orders"} > 0')
+    # A scrape that takes more than its second fails, and the series of that node are gone until the next one.
+    until(lambda: prometheus('martlet_group_lag_seconds{group="readers",topic="orders"} > 0'), 30, "the age of the lag")
     until(lambda: all(prometheus(f"count({name})") for name in KAFKA_SERIES), 30, "series of Kafka")
-    assert prometheus('sum(kafka_consumergroup_lag{consumergroup="readers"}) == 15')
-    assert prometheus("count(count by (topic) (kafka_topic_partitions))")[0]["value"][1] == "3"
+    until(lambda: prometheus('sum(kafka_consumergroup_lag{consumergroup="readers"}) == 15'), 30, "the lag by Kafka's name")
+    until(lambda: prometheus("count(count by (topic) (kafka_topic_partitions)) == 3"), 30, "three topics")
     # Prometheus scrapes each node at another moment, and only the leader of the quorum has some of the series.
     until(lambda: prometheus('count(up{job="martlet"} == 1) == 3'), 30, "a scrape of each node")
     texts = expressions()
@@ -129,11 +130,11 @@ def test_prometheus_finds_every_series_of_the_dashboard_and_the_alerts(three, pr
     # Without TLS, share groups and AMQP these have no series, so the table of metrics must name them.
     table = "".join(file.read_text() for file in (ROOT / "Sources/Monitoring").glob("MetricTable*.swift"))
     names -= {name for name in names if re.match("martlet_(share|certificate|amqp)_", name) and f'"{name}"' in table}
-    missing = [name for name in sorted(names) if not prometheus(f"count({name})")]
-    assert not missing, f"no node has {missing}"
+    for name in sorted(names):
+        until(lambda name=name: prometheus(f"count({name})"), 30, f"no node has {name}")
     for text in texts:
         prometheus(text)
-    assert prometheus("sum(martlet_controller_active) == 1")
+    until(lambda: prometheus("sum(martlet_controller_active) == 1"), 30, "one active controller")
     assert not prometheus('ALERTS{severity="critical",alertstate="firing"}')
 
 

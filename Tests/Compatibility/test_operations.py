@@ -208,6 +208,8 @@ def test_whom_people_elect_leads_at_once_though_it_lacks_records(three):
     follower.start()
     rest = [node for node in three if node is not leader]
     until(lambda: described(rest, "work")[0].leader == -1)
+    # Only a broker that is no longer fenced can be elected.
+    until(lambda: all(follower.number in live(node.address) for node in rest))
     until(lambda: martlet(rest, "cluster", "elect", "unclean", "work:0", "-y") is not None)
     until(lambda: described(rest, "work")[0].leader == follower.number)
     produce(rest, "work", range(200, 300))

@@ -30,8 +30,12 @@ def addresses(nodes):
 
 def described(nodes, topic):
     """The partitions of a topic by number, as any living node says."""
-    found = AdminClient({"bootstrap.servers": addresses(nodes)}).list_topics(topic, timeout=5).topics[topic]
-    return found.partitions
+    def ask():
+        try:
+            return AdminClient({"bootstrap.servers": addresses(nodes)}).list_topics(topic, timeout=5).topics
+        except KafkaException:
+            return None
+    return until(ask, 60, "no node answers")[topic].partitions
 
 
 def make(nodes, topic, partitions=1, factor=3, **settings):
@@ -92,12 +96,7 @@ def consume(nodes, topic, count, partitions=1, **settings):
 
 
 def in_sync(nodes, topic, count):
-    def check():
-        try:
-            return all(len(p.isrs) == count for p in described(nodes, topic).values())
-        except KafkaException:
-            return False
-    return until(check, 60)
+    return until(lambda: all(len(p.isrs) == count for p in described(nodes, topic).values()), 60)
 
 
 @pytest.fixture
@@ -117,7 +116,8 @@ def test_followers_copy_and_take_over(three):
         others = [node for node in three if node is not victim]
         start = 3000 * (round_number + 1)
         acknowledged += produce(others, "copied", range(start, start + 3000))
-        assert victim.number not in {p.leader for p in described(others, "copied").values()}
+        # Whoever answers may be a moment behind, and the records need not have gone to the partitions of the dead one.
+        until(lambda: victim.number not in {p.leader for p in described(others, "copied").values()}, 60)
         victim.start()
         until(lambda: len(live(victim.address)) == 3)
         in_sync(three, "copied", 3)

@@ -99,8 +99,9 @@ def test_a_command_that_does_not_exist_ends_the_worker_and_not_the_records(queue
     worker = work(queue, "--exec", "no-such-program")
     _, err = worker.communicate(timeout=60)
     assert worker.returncode == 1 and "cannot be run (exit code 127)" in err
-    other = work(queue, "--idle", "3s")
+    other = work(queue, "-n", "3")
     assert other.communicate(timeout=60)[0].split() == ["0", "1", "2"] and other.returncode == 0
+    until(lambda: lag(queue) == "0")
 
 
 def test_the_examples_of_the_page_on_queues_run(make_broker, tmp_path):

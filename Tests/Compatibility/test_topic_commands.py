@@ -78,7 +78,8 @@ def test_bench_says_how_fast_and_how_long(filled):
                     r"\d+\.\d\d ms 50th, \d+\.\d\d ms 95th, \d+\.\d\d ms 99th, \d+\.\d\d ms 99\.9th\.\n$", written)
     read = run(filled, "bench", "consume", "load").decode()
     assert read.startswith("20000 records read, ") and " fetches: " in read
-    paced = run(filled, "bench", "produce", "load", "-n", "500", "--throughput", "500").decode()
+    # So many that a pause of the machine at the end weighs little.
+    paced = run(filled, "bench", "produce", "load", "-n", "3000", "--throughput", "500").decode()
     assert 300 <= int(re.search(r"(\d+) records/sec", paced)[1]) <= 510
 
 

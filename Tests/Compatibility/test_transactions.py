@@ -60,6 +60,11 @@ def read(broker, topic, isolation="read_committed", count=None):
     return values
 
 
+def wait_for_markers(broker, name, state="CompleteCommit"):
+    """A producer hears of the end of its transaction before the partitions do."""
+    until(lambda: state in martlet(broker, "transaction", "describe", name), what=f"{name} is not in {state}")
+
+
 def producer(broker, name, **settings):
     made = confluent_kafka.Producer({
         "bootstrap.servers": broker.address, "transactional.id": name, "transaction.timeout.ms": 60000,
@@ -94,6 +99,7 @@ def test_what_is_committed_is_read_and_what_is_aborted_is_not(make_broker, trans
         for number in range(5):
             client.send("out", f"{round_number}-{number}", number % 3)
         (client.abort if round_number % 2 else client.commit)()
+    wait_for_markers(broker, "c", "CompleteAbort")
     assert sorted(read(broker, "out")) == sorted(f"{r}-{n}" for r in (0, 2, 4) for n in range(5))
     assert len(read(broker, "out", "read_uncommitted")) == 30
 
@@ -110,6 +116,7 @@ def test_a_twin_fences_the_older_producer(make_broker, transactional):
     new.begin()
     new.send("out", "new")
     new.commit()
+    wait_for_markers(broker, "twin")
     assert read(broker, "out") == ["new"]
 
 
@@ -158,6 +165,7 @@ def test_transactions_survive_the_kill_of_the_broker(make_broker_on, tmp_path):
     broker.start()
     client.produce("out", "after", partition=1)
     client.commit_transaction(60)
+    wait_for_markers(broker, "kept")
     assert sorted(read(broker, "out")) == ["after", "before"]
 
 
@@ -178,7 +186,7 @@ def test_an_open_transaction_is_described_and_aborted_by_hand(broker):
     assert "gone" in martlet(broker, "transaction", "list", "--state", "ongoing")
     assert "out-0" not in martlet(broker, "transaction", "find-hanging", "--older-than", "0s"), "its coordinator knows of it"
     martlet(broker, "transaction", "abort", "gone")
-    until(lambda: "CompleteAbort" in martlet(broker, "transaction", "describe", "gone"))
+    wait_for_markers(broker, "gone", "CompleteAbort")
     with pytest.raises(confluent_kafka.KafkaException):
         late.commit_transaction(10)
 
@@ -228,6 +236,7 @@ def test_a_file_is_written_whole_or_not_at_all(broker, tmp_path):
     subprocess.run(
         [BINARY, "produce", "out", "--lines", lines, "--input", "json", "--transactional-id", "i", "-b", broker.address,
          "-X", "transaction.timeout.ms=120000"], check=True)
+    wait_for_markers(broker, "i")
     assert read(broker, "out") == ["a", "b"]
     assert json.loads(martlet(broker, "transaction", "describe", "i", "-o", "json"))[0]["timeoutMs"] == 120_000
 

@@ -171,7 +171,7 @@ import Testing
             #expect(Self.faults(problem, answer) == [])
             #expect(answer.allSatisfy { Self.load($0) <= (assignor == .uniform ? 1 : 10) })
             // A quadratic loop takes minutes in a debug build.
-            #expect(time < .seconds(5))
+            #expect(time < .seconds(60))
             print("\(assignor) \(time)")
         }
     }

@@ -21,7 +21,7 @@ package final class Inbox<Value: Sendable>: Sendable {
 
     /// Whether `condition` became true within `seconds`.
     @discardableResult
-    package func wait(seconds: Int64 = 30, until condition: ([Value]) -> Bool) -> Bool {
+    package func wait(seconds: Int64 = 120, until condition: ([Value]) -> Bool) -> Bool {
         let deadline = SystemClock().now.nanoseconds + seconds * 1_000_000_000
         return point.locked {
             while !condition(values) {

@@ -119,7 +119,7 @@ import Testing
         // The member sends no heartbeat within its session timeout.
         var silent = harness.options()
         silent.sessionTimeout = .seconds(1)
-        silent.heartbeatInterval = .seconds(60)
+        silent.heartbeatInterval = .seconds(3600)
         let first = await harness.cluster.join("g", topics: ["t"], silent)
         var seen: [Int64] = []
         var lost: [PartitionName] = []

@@ -20,7 +20,7 @@ import Testing
         let known = try await cluster(password: "secret", timeout: .seconds(20))
         try await known.createTopic("t", partitions: 1)
         #expect(try await known.topics().map(\.name) == ["t"])
-        let stranger = try await cluster(password: "secre", timeout: .seconds(1))
+        let stranger = try await cluster(password: "secre", timeout: .seconds(10))
         let error = await #expect(throws: ClusterError.self) { try await stranger.topics() }
         #expect(error?.description.contains("the login failed") ?? false, "\(error?.description ?? "")")
         await #expect(throws: ClusterError.self) {

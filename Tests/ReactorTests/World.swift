@@ -90,7 +90,7 @@ final class PlainPeer {
     let socket: Int32
 
     init(port: UInt16, receiveBuffer: Int32 = 0) {
-        socket = Glibc.socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
+        socket = Glibc.socket(AF_INET, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
         if receiveBuffer > 0 {
             var size = receiveBuffer
             _ = unsafe setsockopt(socket, SOL_SOCKET, SO_RCVBUF, &size, 4)

@@ -117,7 +117,7 @@ import WireProtocol
             let peer = try Peer(port: broker.port)
             try peer.findCoordinator("g")
             let first = try peer.whenLoaded {
-                let response = try peer.call(Peer.join("g", sessionTimeout: 300), version: 3)
+                let response = try peer.call(Peer.join("g", sessionTimeout: 2000), version: 3)
                 return (response, response.errorCode)
             }
             _ = try peer.call(Peer.sync("g", first.memberId, 1, [first.memberId: "all"]), version: 5)
