@@ -98,7 +98,7 @@ package final class LoopDelays {
         context.node.sendToController(request, timeout: .seconds(10), on: context.loop) { [self] result in
             if let topic = (try? result.get())?.topics.first, topic.errorCode != .none, topic.errorCode != .topicAlreadyExists {
                 context.logger.warning(
-                    "delay", "cannot create the topic in which delayed records wait",
+                    "log", "cannot create the topic in which delayed records wait",
                     [("topic", day.topic), ("reason", topic.errorMessage ?? topic.errorCode.message)], atMostEvery: .seconds(10))
             }
             _ = context.loop.schedule(at: context.loop.now + .milliseconds(500)) { [self] in creating.remove(day) }

@@ -155,7 +155,7 @@ final class Releases {
             let reason =
                 reply == .refused ? "it is a full queue" : "it has no leader, too few replicas in sync, or no room on a disk"
             context.logger.warning(
-                "delay", "delayed records are due, and their target does not take them; trying again",
+                "log", "delayed records are due, and their target does not take them; trying again",
                 [("target", name), ("reason", reason)], atMostEvery: .seconds(30))
         }
         log.after(.milliseconds(min(10 << min(failures, 10), 500))) { [self] in

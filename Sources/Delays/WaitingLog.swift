@@ -66,11 +66,11 @@ final class WaitingLog {
         wake()
     }
 
-    /// Calls `question` when all of the state is committed; with false if that does not come within five seconds.
+    /// Calls `question` when all of the state is committed; with false if that does not come within twenty seconds.
     func whenReady(_ question: @escaping (Bool) -> Void) {
         guard !isClosed, questions.count < 100 else { return question(false) }
         var waiter: ((Bool) -> Void)? = question
-        let timer = context.loop.schedule(at: context.loop.now + .seconds(5)) { waiter.take()?(false) }
+        let timer = context.loop.schedule(at: context.loop.now + .seconds(20)) { waiter.take()?(false) }
         questions.append { [loop = context.loop] isReady in
             guard let question = waiter.take() else { return }
             loop.cancel(timer)
@@ -153,7 +153,7 @@ final class WaitingLog {
                 guard generation == self.generation else { return then(nil) }
                 if case .failure(let error) = result, replica.leaderEpoch == epoch {
                     context.logger.warning(
-                        "delay", "cannot read delayed records; they wait until this node or another leader can",
+                        "log", "cannot read delayed records; they wait until this node or another leader can",
                         [("partition", "\(replica.id)"), ("reason", "\(error)")], atMostEvery: .seconds(30))
                 }
                 then(try? result.get())

@@ -59,6 +59,8 @@ def measure():
         node = Node(folder)
         node.start()
         try:
+            # What others have written would delay the syncs.
+            os.sync()
             row("200 single records: ms late, median / p99 / most", singles(node, "single"))
             first = now() + 5000 + BURST // 100
             send(node, "burst", (first + number * 1000 // BURST for number in range(BURST)))

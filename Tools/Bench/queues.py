@@ -2,6 +2,7 @@
 1 KB in all, which workers do. The disk is measured when it has stopped shrinking: done messages stay for two minutes.
 """
 import os
+import statistics
 import subprocess
 import tempfile
 import time
@@ -19,23 +20,24 @@ class Node:
     def __init__(self, folder):
         self.folder, self.address = folder, f"127.0.0.1:{free_port()}"
 
-    def start(self):
-        """Returns the seconds until the last queue responds."""
+    def start(self, queue=None):
+        """Returns the seconds until it has started, and `queue` responds."""
         began = time.monotonic()
         words = [BINARY, "broker", "--set", f"listeners=PLAINTEXT://{self.address}", "--set", f"log.dirs={self.folder}"]
         self.process = subprocess.Popen(words, stderr=subprocess.PIPE, text=True)
         while "started" not in (line := self.process.stderr.readline()):
             assert line, "the broker has ended"
         subprocess.Popen(["cat"], stdin=self.process.stderr, stdout=subprocess.DEVNULL)
-        self.command("queue", "describe", NAMES[-1], check=False)
+        if queue:
+            self.command("queue", "describe", queue)
         return time.monotonic() - began
 
     def stop(self):
         self.process.terminate()
         self.process.wait()
 
-    def command(self, *words, check=True):
-        return subprocess.run([BINARY, *words, "-q", "-b", self.address], check=check, stdout=subprocess.PIPE, text=True).stdout
+    def command(self, *words):
+        return subprocess.run([BINARY, *words, "-q", "-b", self.address], check=True, stdout=subprocess.PIPE, text=True).stdout
 
     def memory(self, field="VmRSS"):
         with open(f"/proc/{self.process.pid}/status") as status:
@@ -77,8 +79,8 @@ def measure():
             node.command("queue", "create", *NAMES[QUEUES // 2:])
             row(f"seconds to declare {QUEUES:,} queues", time.monotonic() - began)
             row("MiB of memory after that", node.memory())
-            node.stop()
-            row("seconds to start with them", node.start())
+            starts = [node.stop() or node.start(NAMES[-1]) for _ in range(3)]
+            row("seconds to start with them, median of three", statistics.median(starts))
             time.sleep(5)
             row("MiB of memory, all idle", node.memory())
             row(f"MiB of disk with {MESSAGES:,} messages", work(node, NAMES[:QUEUES // 2]))
