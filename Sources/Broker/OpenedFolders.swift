@@ -10,6 +10,7 @@ import Log
 import Metadata
 import Raft
 import Replicas
+import Synchronization
 import WireProtocol
 
 /// The log directories of a starting node, with all that was loaded from them.
@@ -48,18 +49,39 @@ struct OpenedFolders {
         }
         let known = try OpenedFolders.check(identities, folders, node)
         identity = known[0]
-        var loader = MetadataLoader(
+        let loader = MetadataLoader(
             folder: folders[metadataIndex], identity: known[metadataIndex], node: node, logger: logger)
         do throws(StorageError) {
-            metadata = try loader.load(seed: environment.random.next())
+            let surveys: [FolderSurvey]
+            (metadata, surveys) = try OpenedFolders.read(loader, beside: folders, environment)
             replicas = LocalReplicas(
                 folders: folders, directoryIds: known.map(\.directoryId), unopened: failed.map(\.path),
                 metadata: metadata.log, node: node, environment: environment, logger: logger, progress: progress)
-            try replicas.loadAll(metadata.controller.image)
+            try replicas.loadAll(metadata.controller.image, surveys)
             try replicas.clearCleanShutdownMarkers()
         } catch {
             throw .storage(error)
         }
+    }
+
+    /// Loads the metadata, and surveys the log directories on another thread meanwhile.
+    private static func read(
+        _ loader: MetadataLoader, beside folders: [LogFolder], _ environment: Environment
+    ) throws(StorageError) -> (LoadedMetadata, [FolderSurvey]) {
+        let seed = environment.random.next()
+        let results = Mutex<(metadata: Result<LoadedMetadata, StorageError>?, surveys: [FolderSurvey])>((nil, []))
+        environment.pool.forEach(2) { part in
+            if part == 0 {
+                var loader = loader
+                let loaded = Result { () throws(StorageError) in try loader.load(seed: seed) }
+                results.withLock { $0.metadata = loaded }
+            } else {
+                let surveys = folders.map { FolderSurvey($0) }
+                results.withLock { $0.surveys = surveys }
+            }
+        }
+        guard case (let metadata?, let surveys) = results.withLock({ $0 }) else { preconditionFailure("both parts have run") }
+        return (try metadata.get(), surveys)
     }
 
     /// Opens and locks all log directories and reads their identities. Directories that the file system cannot open are

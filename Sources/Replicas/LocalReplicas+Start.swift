@@ -9,16 +9,25 @@ import Metadata
 import Replication
 import Synchronization
 
+/// What a start reads of a log directory while it reads the metadata, too.
+package struct FolderSurvey: Sendable {
+    fileprivate let found: Result<(files: LogFolder.CheckpointFiles, listing: LogFolder.Listing), StorageError>
+
+    package init(_ folder: LogFolder) {
+        found = Result { () throws(StorageError) in (try folder.readCheckpointFiles(), try folder.listing()) }
+    }
+}
+
 extension LocalReplicas {
-    /// Opens all logs in the log directories that the metadata name. Others are logged and not touched.
-    package func loadAll(_ image: ClusterImage) throws(StorageError) {
+    /// Opens all logs in the log directories that the metadata name. Others are logged and not touched. Each directory has one of `surveys`.
+    package func loadAll(_ image: ClusterImage, _ surveys: [FolderSurvey]) throws(StorageError) {
         var loaded: [(folder: LogFolder, checkpoints: LogFolder.Checkpoints)] = []
         var hasFutures = false
-        for folder in folders {
+        for (folder, survey) in zip(folders, surveys) {
             try takingOfflineAtStart(folder) { () throws(StorageError) in
-                let checkpoints = try folder.readCheckpoints { image.topic(named: $0)?.id }
+                let (files, listing) = try survey.found.get()
+                let checkpoints = files.checkpoints { image.topicIds[$0] }
                 for file in checkpoints.unreadable { try self.keep(file, of: folder) }
-                let listing = try folder.listing()
                 hasFutures = hasFutures || !listing.futures.isEmpty
                 self.loadAll(listing, of: folder, image, checkpoints)
                 loaded.append((folder, checkpoints))

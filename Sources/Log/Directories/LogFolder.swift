@@ -223,22 +223,42 @@ package final class LogFolder: Sendable {
     /// Reads the checkpoints. A missing file counts as empty, and so does one that cannot be read: `keep` copies it before it is replaced.
     /// `currentId` returns the id of the topic that has a name now: entries of a former topic are left out.
     package func readCheckpoints(ofCurrent currentId: (String) -> Uuid? = { _ in nil }) throws(StorageError) -> Checkpoints {
-        var found = Checkpoints()
-        let recoveryPoints = try read(LogFolder.recoveryPoints, &found.unreadable)
-        found.recoveryPoints = recoveryPoints.offsets(ofCurrent: currentId)
-        found.highWatermarks = try read(LogFolder.highWatermarks, &found.unreadable).offsets(ofCurrent: currentId)
-        found.startOffsets = try read(LogFolder.startOffsets, &found.unreadable).offsets(ofCurrent: currentId)
-        found.cleanedOffsets = try read(LogFolder.cleanedOffsets, &found.unreadable).offsets(ofCurrent: currentId)
-        found.unsynced = found.lacksRecoveryPoints && unsynced == .uncertain ? .unknown : unsynced
-        guard isClean, let epoch = previousBrokerEpoch else { return found }
-        do throws(StorageError) {
+        try readCheckpointFiles().checkpoints(ofCurrent: currentId)
+    }
+
+    /// The checkpoints as they are written, which can be read before the metadata are known.
+    package struct CheckpointFiles: Sendable {
+        /// Recovery points, high watermarks, log start offsets and cleaned offsets.
+        fileprivate var offsets: [OffsetCheckpoint] = []
+        fileprivate var rest = Checkpoints()
+
+        package func checkpoints(ofCurrent currentId: (String) -> Uuid?) -> Checkpoints {
+            let current = offsets.map { $0.offsets(ofCurrent: currentId) }
+            var found = rest
+            (found.recoveryPoints, found.highWatermarks) = (current[0], current[1])
+            (found.startOffsets, found.cleanedOffsets) = (current[2], current[3])
             // A clean shutdown writes the inventory for the same topics as the recovery points.
-            found.shapes = try LogFolder.readInventory(path, brokerEpoch: epoch, fileSystem)?
-                .filter { !recoveryPoints.isFormer($0.key.topic, currentId) }
-        } catch {
-            try LogFolder.note(error, LogFolder.inventoryName, &found.unreadable)
+            if current[0].count < offsets[0].offsets.count {
+                found.shapes = found.shapes?.filter { !offsets[0].isFormer($0.key.topic, currentId) }
+            }
+            return found
         }
-        return found
+    }
+
+    package func readCheckpointFiles() throws(StorageError) -> CheckpointFiles {
+        var files = CheckpointFiles()
+        for name in [LogFolder.recoveryPoints, LogFolder.highWatermarks, LogFolder.startOffsets, LogFolder.cleanedOffsets] {
+            let checkpoint = try read(name, &files.rest.unreadable)
+            files.offsets.append(checkpoint)
+        }
+        files.rest.unsynced = files.rest.lacksRecoveryPoints && unsynced == .uncertain ? .unknown : unsynced
+        guard isClean, let epoch = previousBrokerEpoch else { return files }
+        do throws(StorageError) {
+            files.rest.shapes = try LogFolder.readInventory(path, brokerEpoch: epoch, fileSystem)
+        } catch {
+            try LogFolder.note(error, LogFolder.inventoryName, &files.rest.unreadable)
+        }
+        return files
     }
 
     /// The offset below which one log was durable, without a read of the other checkpoints.

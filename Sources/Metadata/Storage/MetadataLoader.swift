@@ -12,7 +12,7 @@ import Records
 import WireProtocol
 
 /// The metadata log with all that follows from its contents.
-package struct LoadedMetadata {
+package struct LoadedMetadata: Sendable {
     var store: MetadataStore
     /// Loads the image again after a truncation.
     var loader: MetadataLoader
