@@ -113,7 +113,7 @@ extension Partition {
             }
             let requests = state.queue
             state.queue = []
-            return .append(requests, epoch, isChecked: state.limitsAppends || state.idRules != nil)
+            return .append(requests, epoch, isChecked: state.limitsAppends || state.filtersIds)
         }
         switch next {
         case .none: break
@@ -125,7 +125,7 @@ extension Partition {
 
     @inline(never)
     private func check(_ requests: [AppendRequest], _ epoch: LeaderEpoch, on loop: any EventLoop) {
-        guard let rules = state.withLock({ $0.idRules }) else { return appendWithinLimits(requests, epoch, on: loop) }
+        guard let rules = ids.withLock({ $0.rules }) else { return appendWithinLimits(requests, epoch, on: loop) }
         appendFirstCopies(requests, epoch, rules, on: loop)
     }
 
@@ -218,8 +218,9 @@ extension Partition {
             let waitsForSync = unsynced >= state.syncPolicy.recordsMax
             let more = state.hasMore
             if !more { state.isWriting = false }
-            guard state.leader != nil else { return (nil, waitsForSync, more, []) }
+            // A comparison with nil would copy the leader.
             let committed = waitsForSync ? state.leader?.highWatermark : state.leader?.raiseLocalEnd(to: end)
+            guard committed != nil else { return (nil, waitsForSync, more, []) }
             for index in requests.indices where waits(index, waitsForSync, committed) {
                 state.park(requests[index], result(index), end: end)
             }

@@ -10,7 +10,7 @@ import Log
 import Records
 import Synchronization
 
-package struct IdRules: Sendable {
+package final class IdRules: Sendable {
     /// In milliseconds.
     let window: Int64
     let environment: Environment
@@ -24,18 +24,20 @@ package struct IdRules: Sendable {
 extension Partition {
     /// Nil for a partition that stores all records.
     package func setIdRules(_ rules: IdRules?) {
-        state.withLock { state in
-            if rules?.window != state.idRules?.window { state.idFilter = nil }
-            state.idRules = rules
+        let hasChanged = ids.withLock { ids in
+            guard rules?.window != ids.rules?.window else { return false }
+            ids = (rules, nil)
+            return true
         }
+        if hasChanged { state.withLock { $0.filtersIds = rules != nil } }
     }
 
     /// Appends what is left of `requests`. The caller has the lane.
     func appendFirstCopies(_ requests: [AppendRequest], _ epoch: LeaderEpoch, _ rules: IdRules, on loop: any EventLoop) {
-        let filter = state.withLock { state in
-            if let known = state.idFilter, known.epoch == epoch { return known }
+        let filter = ids.withLock { ids in
+            if let known = ids.filter, known.epoch == epoch { return known }
             let made = IdFilter(rules, epoch)
-            state.idFilter = made
+            ids.filter = made
             return made
         }
         rules.environment.pool.run {

@@ -110,7 +110,6 @@ extension Partition {
             let watchers = state.watchers + state.takeReplicaWatchers { _ in true } + state.takeStartWatchers()
             state.leader = nil
             state.follower = nil
-            state.idFilter = nil
             state.queue = []
             state.unacknowledged = []
             state.unsynced = []
@@ -118,6 +117,7 @@ extension Partition {
             return (completions, watchers, unwritten)
         }
         folder.returnSpace(unwritten)
+        ids.withLock { $0.filter = nil }
         for completion in waiting { completion(.done(.rejected(.notLeader))) }
         for watcher in watchers { watcher.notify() }
     }

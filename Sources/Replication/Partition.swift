@@ -25,6 +25,8 @@ package final class Partition: Sendable {
     /// Called when records wait for a sync, on any thread. It must not block.
     let onSyncDue: @Sendable (Partition) -> Void
     let state: Mutex<State>
+    /// The first append of a leader epoch makes the filter. No other lock is taken inside this one.
+    let ids = Mutex<(rules: IdRules?, filter: IdFilter?)>((nil, nil))
     /// The high watermark, for reads without a lock. At least the log start offset, and at most the log end offset.
     let committedEnd: Atomic<Int64>
     /// `ttlHeadersEnd`. Only the thread that has the append lane changes it, before the records are published.
@@ -60,9 +62,8 @@ package final class Partition: Sendable {
         var backlog: Backlog?
         /// Whether the rules of `backlog` have a limit.
         var limitsAppends = false
-        var idRules: IdRules?
-        /// Made by the first append of a leader epoch.
-        var idFilter: IdFilter?
+        /// Whether `ids` has rules.
+        var filtersIds = false
 
         /// Whether requests or other users wait for the lane.
         var hasMore: Bool { !queue.isEmpty || !laneWaiters.isEmpty }
