@@ -10,6 +10,8 @@ import websocket
 
 from conftest import until
 
+# The code of the error for a script whose page has gone.
+NO_PAGE = -32000
 KEYS = {"Enter": ("\r", 13), "Tab": ("", 9), " ": (" ", 32)}
 
 
@@ -45,6 +47,11 @@ class Browser:
         shutil.rmtree(self.folder, ignore_errors=True)
 
     def call(self, method, **parameters):
+        answer = self.ask(method, **parameters)
+        assert "error" not in answer, f"{method}: {answer['error']}"
+        return answer["result"]
+
+    def ask(self, method, **parameters):
         self.number += 1
         message = {"id": self.number, "method": method, "params": parameters}
         if self.session:
@@ -53,8 +60,7 @@ class Browser:
         while True:
             answer = json.loads(self.socket.recv())
             if answer.get("id") == self.number:
-                assert "error" not in answer, f"{method}: {answer['error']}"
-                return answer["result"]
+                return answer
             self.events.append(answer)
 
     # What a person does
@@ -68,7 +74,12 @@ class Browser:
         until(lambda: self.run("document.readyState") == "complete" and self.run("location.href") != "about:blank", 60)
 
     def run(self, script):
-        found = self.call("Runtime.evaluate", expression=script, returnByValue=True, awaitPromise=True)
+        """If the page is left at that moment, the next one runs the script."""
+        def evaluate():
+            answer = self.ask("Runtime.evaluate", expression=script, returnByValue=True, awaitPromise=True)
+            assert "result" in answer or answer["error"]["code"] == NO_PAGE, answer
+            return answer.get("result")
+        found = until(evaluate, 60, "the browser has no page")
         assert "exceptionDetails" not in found, found["exceptionDetails"]
         return found["result"].get("value")
 
