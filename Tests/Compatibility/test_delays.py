@@ -127,6 +127,7 @@ def test_what_cannot_wait_is_refused_with_its_reason(broker):
     ]:
         done = martlet(broker, "produce", topic, *options, input="x\n", check=False)
         assert done.returncode != 0 and reason in done.stderr, done.stderr
+    assert "topic 'none' does not exist" in martlet(broker, "scheduled", "list", "none", check=False).stderr
     [error] = send(broker, "plain", [("x", {"martlet-delay": "-5"})])
     assert error.code() == KafkaError.INVALID_RECORD and waiting(broker) == []
 

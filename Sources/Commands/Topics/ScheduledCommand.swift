@@ -3,6 +3,7 @@
 import Basics
 import Bytes
 import Client
+import WireProtocol
 
 package enum ScheduledCommand {
     package static let spec = CommandSpec(
@@ -44,6 +45,7 @@ package enum ScheduledCommand {
         let (topic, key, count) = (arguments.positional.first, arguments.value("-k"), try arguments.int("-n", in: 1...1000) ?? 20)
         guard topic != nil || key == nil else { throw UsageError(description: "--key needs a topic") }
         let session = try Session(arguments)
+        if let topic { try require(topic, session) }
         let found: DelayedRecords = try session.admin { admin, done in
             admin.delayedRecords(of: topic, key.map { .key($0) } ?? .all, count: count, completion: done)
         }
@@ -66,6 +68,11 @@ package enum ScheduledCommand {
         return 0
     }
 
+    private static func require(_ topic: String, _ session: Session) throws {
+        let found: Result<TopicInfo, ClientError> = session.result { $0.client.topic(topic, deadline: $0.deadline, completion: $1) }
+        if case .failure(.refused(.unknownTopicOrPartition, _)) = found { throw Failure.noTopic(topic) }
+    }
+
     private static func choices(_ arguments: Arguments) throws -> [DelayChoice] {
         let ids = arguments.positional.dropFirst()
         guard [!ids.isEmpty, arguments.has("-k"), arguments.has("--all")].count(where: \.self) == 1 else {
@@ -83,6 +90,7 @@ package enum ScheduledCommand {
     @Sendable private static func runCancel(_ arguments: Arguments) throws -> Int32 {
         let (topic, choices) = (try arguments.required(0, "TOPIC"), try choices(arguments))
         let session = try Session(arguments)
+        try require(topic, session)
         if arguments.has("--all") { try arguments.confirm("Cancel all delayed records of \(topic.printable)?") }
         var (count, failure) = (0, Failure?.none)
         for choice in choices {
