@@ -38,6 +38,7 @@ let rooms: [String: [String]] = [
     "Telemetry": ["ClusterImage", "Records", "Patterns", "Environment"],
     "Reactor": ["Environment", "CLinux", "CRevision"],
     "Http": ["Reactor", "CLinux", "CEvent"],
+    "S3": ["Reactor", "Web", "Configuration", "COpenSsl"],
     "Client": ["Access", "Channel", "Records"],
     "MartletClient": ["Client", "Reactor", "Security"],
     "Peers": ["Channel", "ClusterImage"],
@@ -48,15 +49,16 @@ let rooms: [String: [String]] = [
     "Coordinators": ["Operations", "Groups", "Transactions"],
     "Shares": ["Coordinators", "Monitoring"],
     "Delays": ["Operations", "Monitoring"],
+    "Tiering": ["Operations", "Monitoring"],
     "Listeners": ["Monitoring"],
-    "Serving": ["Listeners", "Shares", "Delays", "Telemetry"],
+    "Serving": ["Listeners", "Shares", "Delays", "Tiering", "Telemetry"],
     "Amqp": ["Listeners", "Shares", "Delays"],
     "Administration": ["Serving", "Amqp"],
     "Broker": ["Administration"],
     "Console": ["Client", "Http", "Security", "Configuration"],
     "Admin": ["Broker", "Console"],
     "Commands": ["Client", "Log", "Http", "Security", "Configuration"],
-    "martlet": ["Admin", "Commands"],
+    "martlet": ["Admin", "Commands", "S3"],
 ]
 
 /// The modules `names` with all rooms below them. SwiftPM compiles a module anew only for a change of one that it names.
@@ -72,7 +74,7 @@ func dependencies(_ names: [String]) -> [Target.Dependency] {
 let quickRooms: Set<String> = [
     "Access", "Admin", "Administration", "Amqp", "Authorization", "Broker", "Client", "ClusterImage", "Commands", "Configuration",
     "Console", "Controller", "Coordination", "Coordinators", "Delays", "Groups", "Http", "MartletClient", "Metadata", "Monitoring",
-    "Peers", "Quotas", "Raft", "Shares", "Telemetry", "Transactions", "Web", "martlet",
+    "Peers", "Quotas", "Raft", "S3", "Shares", "Telemetry", "Tiering", "Transactions", "Web", "martlet",
 ]
 let isQuick = Context.environment["MARTLET_QUICK"] != nil
 
@@ -207,6 +209,7 @@ let testTargets: [Target] = [
     tests("ReactorTests", ["Reactor", "TestKit"]),
     tests("RecordsTests", ["Records"]),
     tests("ReplicationTests", ["Replication", "Reactor", "TestKit"]),
+    tests("S3Tests", ["S3"]),
     tests("SecurityTests", ["Security"]),
     tests("SharesTests", ["Shares", "Log", "RecordedData"]),
     tests("SimulationTests", ["Simulation", "Basics"], program: "simulate"),

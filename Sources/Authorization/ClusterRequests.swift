@@ -134,6 +134,7 @@ extension DescribeConfigsRequest: GuardedRequest {
         switch type {
         case metricsType, clientMetricsType, connectionsType, eventsType, rejectionsType: (.describe, .cluster)
         case delayedType where name.isEmpty: (.describe, .cluster)
+        case bucketType: (.alterConfigs, .cluster)
         case searchType, delayedType: (.read, Resource(.topic, name))
         case groupHistoryType, shareRecordsType: (.describe, Resource(.group, name))
         default: (.describeConfigs, ConfigurationResource.guarded(type, name))

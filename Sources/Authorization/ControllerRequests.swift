@@ -131,10 +131,12 @@ extension DeleteTopicsRequest {
 extension ClientAccess {
     /// Whether the client may write to the dead-letter topic that a configuration names. Brokers write there what a member
     /// rejects, so without this check a client could write to any topic. The declaration of an AMQP queue may name any exchange for that, and
-    /// takes the right to change all definitions.
+    /// takes the right to change all definitions. So does a topic that takes objects in the bucket, which may have anybody's records.
     fileprivate func allowsDeadLetters(_ values: [(key: String, value: String?)]) -> Bool {
         values.allSatisfy { key, value in
-            if key == QueueConfiguration.declarationKey { return allows(.alterConfigs, .cluster) }
+            if key == QueueConfiguration.declarationKey || key == TieringConfiguration.idKey {
+                return allows(.alterConfigs, .cluster)
+            }
             guard key == "errors.deadletterqueue.topic.name", let value, !value.isEmpty else { return true }
             return allows(.write, .topic, value)
         }

@@ -26,7 +26,8 @@ extension Broker {
     /// node cannot continue later: end the process then, without `stop`.
     package static func start(
         _ environment: Environment, _ configuration: NodeConfiguration, logger: Logger,
-        progress: RecoveryProgress = RecoveryProgress(), onHalt: @escaping @Sendable (StartFailure) -> Void,
+        progress: RecoveryProgress = RecoveryProgress(), bucket: any Bucket = NoBucket(),
+        onHalt: @escaping @Sendable (StartFailure) -> Void,
         completion: @escaping @Sendable (StartFailure?) -> Void
     ) throws(StartFailure) -> Broker {
         for warning in configuration.warnings { logger.warning("configuration", warning) }
@@ -46,7 +47,7 @@ extension Broker {
             access: NodeAccess(configuration, audit, clock: environment.clock), security: networks)
         let replicas = ReplicaService(node: node, local: opened.replicas, image: opened.metadata.controller.image)
         let listeners = Listeners(replicas)
-        let server = Server(replicas, listeners, apis: .complete, logins: try logins(node, replicas))
+        let server = Server(replicas, listeners, apis: .complete, logins: try logins(node, replicas), bucket: bucket)
         let broker = Broker(
             node: node, replicas: replicas, listeners: listeners, server: server, networks: networks, auditFile: auditFile,
             onHalt: onHalt)

@@ -46,3 +46,22 @@ package indirect enum Json: Sendable {
         }
     }
 }
+
+extension JsonValue {
+    /// The elements of an array; none for other values.
+    package var items: [JsonValue] { if case .array(let items) = self { items } else { [] } }
+}
+
+extension Json {
+    package init(_ value: JsonValue) {
+        self =
+            switch value {
+            case .null: .null
+            case .bool(let value): .bool(value)
+            case .number(let text): .number(text)
+            case .string(let bytes): .string(String(decoding: bytes, as: UTF8.self))
+            case .array(let values): .array(values.map(Json.init))
+            case .object(let fields): .object(fields.map { ($0.name, Json($0.value)) })
+            }
+    }
+}

@@ -131,8 +131,8 @@ private let logKeys = """
     log.message.timestamp.type | string | CreateTime | CreateTime,LogAppendTime | c | works | The source of record timestamps: producer or broker.
     log.message.timestamp.before.max.ms | long | 9223372036854775807 | 0.. | c | works | How far a timestamp may lie behind the broker's clock.
     log.message.timestamp.after.max.ms | long | 3600000 | 0.. | c | works | How far a timestamp may lie ahead of the broker's clock.
-    log.local.retention.ms | long | -2 | -2.. | c | later | Time kept locally of a tiered topic.
-    log.local.retention.bytes | long | -2 | -2.. | c | later | Bytes kept locally of a tiered topic.
+    log.local.retention.ms | long | -2 | -2.. | c | works | How long records stay on the disk though the bucket has them.
+    log.local.retention.bytes | long | -2 | -2.. | c | works | Bytes of a partition that stay on the disk though the bucket has them.
     log.remote.copy.lag.ms | long | 0 | -2.. | c | later | Time that a segment may wait for the copy to remote storage.
     log.remote.copy.lag.bytes | long | -1 | -2.. | c | later | Bytes that may wait for the copy to remote storage.
     num.recovery.threads.per.data.dir | int | 2 | 1.. | c | pointless | Threads that open logs at start.
@@ -152,13 +152,13 @@ private let logKeys = """
     replica.high.watermark.checkpoint.interval.ms | long | 5000 | 1.. | r | works | The time between two high watermark checkpoints.
     replica.socket.receive.buffer.bytes | int | 65536 | | r | pointless | The kernel's receive buffer of a follower.
     replica.socket.timeout.ms | int | 30000 | | r | works | The time that a follower waits for a response.
-    follower.fetch.last.tiered.offset.enable | bool | false | | c | later | Whether a new follower begins after the records in remote storage.
+    follower.fetch.last.tiered.offset.enable | bool | false | | c | works | Whether a new follower leaves out all segments that the bucket has, also those on the disk of the leader.
     fetch.max.bytes | int | 57671680 | 1024.. | r | works | Limit of the size of a fetch response.
     max.incremental.fetch.session.cache.slots | int | 1000 | 0.. | r | works | Limit of fetch sessions.
     fetch.purgatory.purge.interval.requests | int | 1000 | | r | pointless | The number of completed fetches after which the purgatory is purged.
     producer.purgatory.purge.interval.requests | int | 1000 | | r | pointless | The number of completed produce requests after which the purgatory is purged.
     delete.records.purgatory.purge.interval.requests | int | 1 | | r | pointless | The number of completed DeleteRecords requests after which the purgatory is purged.
-    remote.log.storage.system.enable | bool | false | | r | refused | Keep old segments in remote storage.
+    remote.log.storage.system.enable | bool | false | | r | works | Whether topics may keep their records in a bucket.
     max.request.partition.size.limit | int | 2000 | 1.. | r | works | Limit of the partitions in a response.
 
     """

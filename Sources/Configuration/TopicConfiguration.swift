@@ -43,6 +43,8 @@ package struct TopicConfiguration: Hashable, Sendable {
     package var queue: QueueConfiguration
     /// For how long a record with the id of an earlier one is not stored; 0 stores all.
     package var dedupMilliseconds: Int64 = 0
+    /// Nil unless the records are copied to the bucket.
+    package var tiering: TieringConfiguration?
 
     /// Combines, in this order of precedence, the topic's own values, the dynamic values of the broker and of the cluster, and
     /// the configuration of the node.
@@ -54,6 +56,8 @@ package struct TopicConfiguration: Hashable, Sendable {
         dedupMilliseconds = Int64(topic[TopicConfiguration.dedupKey].flatMap(wholeNumber) ?? 0)
         let layers = TopicLayers(
             topic: topic, brokerDynamic: brokerDynamic, clusterDynamic: clusterDynamic, node: node)
+        let roll = TieringConfiguration.rollKey
+        tiering = TieringConfiguration(topic, layers, roll: brokerDynamic[roll] ?? clusterDynamic[roll] ?? node[roll])
         func int(_ key: String) -> Int { layers[key].flatMap(wholeNumber) ?? 0 }
         func long(_ key: String) -> Int64 { Int64(int(key)) }
         func replicas(_ key: String) -> ThrottledReplicas { layers[key].flatMap { ThrottledReplicas($0) } ?? ThrottledReplicas() }

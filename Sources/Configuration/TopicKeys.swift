@@ -17,8 +17,8 @@ let topicKeys = """
     index.interval.bytes | int | 4096 | 0.. | c | works | The minimum distance of index entries in bytes.
     internal.segment.bytes | ~int | | 1.. | c | works | A segment size below the usual minimum, for tests.
     leader.replication.throttled.replicas | list | "" | P:B | c | works | Replicas for which leaders are throttled, partition:broker,…, or * for all.
-    local.retention.bytes | long | -2 | -2.. | c | later | Bytes kept locally of a tiered topic; -2 follows retention.bytes.
-    local.retention.ms | long | -2 | -2.. | c | later | Time kept locally of a tiered topic; -2 follows retention.ms.
+    local.retention.bytes | long | -2 | -2.. | c | works | Bytes of a partition that stay on the disk though the bucket has them; -2 follows retention.bytes.
+    local.retention.ms | long | -2 | -2.. | c | works | How long records stay on the disk though the bucket has them; -2 follows retention.ms.
     martlet.amqp.declaration | string | "" | | c | works | How a client of AMQP has declared the queue that this topic is. Brokers write it.
     martlet.amqp.name | string | "" | | c | works | The virtual host and the name of that queue, for people. Brokers write it.
     martlet.amqp.policy | string | "" | | c | works | The age and the bytes that a policy of AMQP has given a stream as its retention; brokers set it.
@@ -30,6 +30,8 @@ let topicKeys = """
     martlet.queue.max.records | long | -1 | -1.. | c | works | Records of a partition that may wait for a member of one of martlet.queue.groups; -1 is no limit.
     martlet.queue.overflow | string | drop-oldest | drop-oldest,reject | c | works | What a queue does at its limit: it gives up the oldest records, or makes producers try again.
     martlet.record.ttl.ms | long | -1 | -1.. | c | works | The age from which on share groups give a record up instead of delivering it; -1 is no limit.
+    martlet.remote.epoch | int | 0 | 0..2000000000 | c | works | The first leader epoch of a topic that was restored from the bucket. Brokers keep it.
+    martlet.remote.id | string | "" | | c | works | The id under which the bucket has the records, if it is not that of the topic. Brokers keep it.
     max.compaction.lag.ms | long | 9223372036854775807 | 1.. | c | works | The longest time that a record stays uncompacted.
     max.message.bytes | int | 1048588 | 0.. | c | works | The largest record batch.
     message.timestamp.after.max.ms | long | 3600000 | 0.. | c | works | How far a record's timestamp may lie ahead of the broker's clock.
@@ -41,9 +43,9 @@ let topicKeys = """
     preallocate | bool | false | | c | pointless | Reserve the file of a new segment.
     remote.copy.lag.bytes | long | -1 | -2.. | c | later | Bytes that may wait for the copy to remote storage.
     remote.copy.lag.ms | long | 0 | -2.. | c | later | Time that a segment may wait for the copy to remote storage.
-    remote.log.copy.disable | bool | false | | c | later | Stop copying to remote storage.
-    remote.log.delete.on.disable | bool | false | | c | later | Remove remote data when tiering is switched off.
-    remote.storage.enable | bool | false | | c | refused | Keep old segments in remote storage.
+    remote.log.copy.disable | bool | false | | c | works | Whether uploads have stopped; what the bucket has can still be read.
+    remote.log.delete.on.disable | bool | false | | c | works | Allows remote.storage.enable=false, which deletes the records in the bucket.
+    remote.storage.enable | bool | false | | c | works | Whether the records are copied to the bucket, so that old ones can leave the disk.
     retention.bytes | long | -1 | | c | works | Bytes kept of a partition; a negative value is no limit.
     retention.ms | long | 604800000 | -1.. | c | works | Time that records are kept; -1 is no limit.
     segment.bytes | int | 1073741824 | 1048576.. | c | works | The size at which a segment ends.

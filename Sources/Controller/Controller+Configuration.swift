@@ -159,7 +159,7 @@ extension Controller {
             throw ApiError(.invalidRequest, "Error due to duplicate config keys")
         }
         let before = image.configuration(kind, resource.name)
-        var after = resource.replacesAll ? [:] : before
+        var after = resource.replacesAll ? before.filter { TieringConfiguration.isState($0.key) } : before
         for change in resource.changes {
             after[change.key] = try value(of: change, kind, before: before)
         }
@@ -184,6 +184,7 @@ extension Controller {
             after = withQueueDefaults(after, replicas: replicas, isNew: !former.isQueue)
             if queue != former || queue.isQueue { try checkQueue(resource.name, after, replicas: replicas) }
             if queue.isQueue, !former.isQueue { records = groupRecords(ofQueue: resource.name) }
+            records += try changeTiering(resource.name, &after, before: before)
         }
         for key in Set(before.keys).union(after.keys).sorted() where before[key] != after[key] {
             records.append(Controller.configRecord(kind, resource.name, key, after[key]))
@@ -268,6 +269,7 @@ extension Controller {
     ) throws(ApiError) {
         switch kind {
         case .topic: try checkTopicValue(key, value)
+        case .broker where key.hasPrefix(TieringConfiguration.removalPrefix): try checkRemoval(key, value, of: name)
         case .broker where ListenerKey.isStore(key):
             guard !name.isEmpty else {
                 throw ApiError(

@@ -40,7 +40,7 @@ extension Controller {
                 })
             guard let topic, code == .none else { continue }
             decision.records.append(VersionedRecord(.removeTopic(RemoveTopicRecord { $0.topicId = topic.id }), 0))
-            decision.records += groupRemoval(ofDeleted: topic.name)
+            decision.records += groupRemoval(ofDeleted: topic.name) + objectRemoval(ofDeleted: topic)
         }
         return decision
     }

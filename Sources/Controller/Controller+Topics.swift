@@ -23,7 +23,7 @@ extension Controller {
         var counts: [String: Int] = [:]
         for topic in request.topics { counts[topic.name, default: 0] += 1 }
         var created: Set<String> = []
-        var duplicates: Set<String> = []
+        var (duplicates, restored) = (Set<String>(), Set<Uuid>())
         for topic in request.topics {
             if counts[topic.name, default: 0] > 1 {
                 guard duplicates.insert(topic.name).inserted else { continue }
@@ -35,6 +35,11 @@ extension Controller {
                 let plan = try plan(topic, alsoCreated: created, room)
                 try room.reserve(for: plan.records)
                 guard quota(Int(plan.result.numPartitions)) else { throw ApiError.quotaExceeded }
+                if let id = topic.configs.first(where: { $0.name == TieringConfiguration.idKey })?.value.flatMap({ Uuid($0) }),
+                    !restored.insert(id).inserted
+                {
+                    throw ApiError(.invalidRequest, "Another topic of the request takes the objects of \(id).")
+                }
                 created.insert(topic.name)
                 if !request.validateOnly { decision.records += plan.records }
                 decision.reply.topics.append(plan.result)
@@ -97,6 +102,8 @@ extension Controller {
         configuration = withQueueDefaults(configuration, replicas: assignments, isNew: true)
         try checkQueue(name, configuration, replicas: assignments)
         if queue.isQueue { try checkGroupIsFree(forQueue: name) }
+        try checkTiering(name, configuration, before: [:])
+        let restoring = try restoreRecords(configuration)
         let id = newId()
         var records = [
             VersionedRecord(
@@ -109,8 +116,9 @@ extension Controller {
             records.append(Controller.configRecord(.topic, name, key, value))
         }
         if queue.isQueue { records += groupRecords(ofQueue: name) }
+        records += restoring
         for (index, replicas) in zip(Int32(0)..., assignments) {
-            records.append(partitionRecord(topic: id, index, replicas))
+            records.append(partitionRecord(topic: id, index, replicas, configuration))
         }
         let result = CreateTopicsResponse.CreatableTopicResult {
             $0.name = name
@@ -266,7 +274,9 @@ extension Controller {
                 + " fenced or in controlled shutdown.")
     }
 
-    private func partitionRecord(topic: Uuid, _ index: Int32, _ replicas: [NodeId]) -> VersionedRecord {
+    private func partitionRecord(topic: Uuid, _ index: Int32, _ replicas: [NodeId], _ configuration: [String: String])
+        -> VersionedRecord
+    {
         let inSync = replicas.filter(isActive)
         let record = PartitionRecord {
             $0.partitionId = index
@@ -274,7 +284,7 @@ extension Controller {
             $0.replicas = replicas.map(\.rawValue)
             $0.isr = inSync.map(\.rawValue)
             $0.leader = inSync.first?.rawValue ?? -1
-            $0.leaderEpoch = 0
+            $0.leaderEpoch = TieringConfiguration.firstEpoch(configuration)
             $0.partitionEpoch = 0
             $0.directories = replicas.map { id in
                 let directories = image.brokers[id]?.directories ?? []
@@ -371,6 +381,7 @@ extension Controller {
             assignments = try place(
                 partitions: added, factor: factor, existing: topic.sortedPartitions.map(\.image.replicas), queue, room)
         }
-        return zip(Int32(clamping: before)..., assignments).map { partitionRecord(topic: topic.id, $0, $1) }
+        let configuration = image.configuration(.topic, topic.name)
+        return zip(Int32(clamping: before)..., assignments).map { partitionRecord(topic: topic.id, $0, $1, configuration) }
     }
 }

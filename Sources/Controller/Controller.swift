@@ -84,7 +84,8 @@ package struct Controller: Sendable {
 
     /// Decides an AllocateProducerIds request. Returns the first id of the block. `hasProducerIds` must be true.
     package func allocateProducerIds(for broker: NodeId, epoch: Int64) -> Decision<Int64> {
-        let first = image.nextProducerId
+        let least = image.configuration(.broker, "")[TieringConfiguration.firstProducerKey].flatMap(wholeNumber) ?? 0
+        let first = max(image.nextProducerId, Int64(least))
         let record = ProducerIdsRecord {
             $0.brokerId = broker.rawValue
             $0.brokerEpoch = epoch

@@ -81,7 +81,7 @@ package final class CoordinatorDriver<Core: CoordinatorCore> {
     private var view: ClusterView { loopContext.view }
 
     /// The state of each coordinator that has read its log.
-    var cores: [Core] { contexts.values.filter(\.coordinator.isActive).map(\.coordinator.core) }
+    package var cores: [Core] { contexts.values.filter(\.coordinator.isActive).map(\.coordinator.core) }
 
     private var moment: Moment {
         Moment(now: loop.now, wallClock: replicas.node.wallClock, expiryClock: replicas.local.maintenance.time())

@@ -26,7 +26,8 @@ package final class Logger: Sendable {
     package static let root = "root"
     /// The components, except `root`.
     package static let components = [
-        "broker", "configuration", "connection", "controller", "coordinator", "fetch", "log", "metadata", "quorum", "quota",
+        "broker", "bucket", "configuration", "connection", "controller", "coordinator", "fetch", "log", "metadata", "quorum",
+        "quota",
         "replica", "share",
     ]
 

@@ -1,6 +1,6 @@
 // The settings of one partition's log, as the topic's configuration gives them.
 
-import Basics
+package import Basics
 
 /// When segments end, how they are indexed, and when they are deleted. The defaults are those of Kafka.
 package struct LogConfiguration: Hashable, Sendable {
@@ -34,6 +34,8 @@ package struct LogConfiguration: Hashable, Sendable {
     package var compactionLagMaxMilliseconds: Int64 = .max
     /// `file.delete.delay.ms`.
     package var fileDeleteDelay: Duration = .seconds(60)
+    /// The id under which the bucket has the records; nil unless the topic has `remote.storage.enable`.
+    package var remoteId: Uuid?
     /// The seed of the jitter; different for each partition.
     package var jitterSeed: UInt64 = 0
 

@@ -40,13 +40,20 @@ extension PartitionLog {
         from offset: Offset, limit: Offset, recordsMax: Int, bytesMax: Int, _ wait: DiskAccess
     ) throws(LogReadError) -> [LoggedBatch] {
         try readSegments(wait) { view throws(LogReadError) in
-            let limit = min(limit, view.end)
-            var found: [LoggedBatch] = []
-            try withBatch(at: offset, below: limit, in: view, wait) { first, reading, _ throws(StorageError) in
-                guard first.header.baseOffset < limit else { return }
-                found = try batches(from: first, limit, recordsMax, bytesMax, &reading)
+            func read(_ view: Published) throws(LogReadError) -> [LoggedBatch] {
+                let limit = min(limit, view.end)
+                var found: [LoggedBatch] = []
+                try withBatch(at: offset, below: limit, in: view, wait) { first, reading, _ throws(StorageError) in
+                    guard first.header.baseOffset < limit else { return }
+                    found = try batches(from: first, limit, recordsMax, bytesMax, &reading)
+                }
+                return found
             }
-            return found
+            guard view.isInBucket(offset) else { return try read(view) }
+            return try readPiece(holding: offset, of: view) { piece throws(LogReadError) in
+                let found = try read(piece)
+                return (found, found.last?.header.nextOffset == piece.end)
+            }
         }
     }
 
@@ -104,7 +111,8 @@ extension PartitionLog {
     package func place(of offset: Offset, _ wait: DiskAccess) throws(LogReadError) -> LogPlace {
         try readSegments(wait) { view throws(LogReadError) in
             var place = LogPlace(segment: view.active.base, position: view.activeSize)
-            try withBatch(at: min(max(offset, view.startOffset), view.end), below: view.end, in: view, wait) { first, _, index in
+            try withBatch(at: min(max(offset, view.localStartOffset), view.end), below: view.end, in: view, wait) {
+                first, _, index in
                 place = LogPlace(
                     segment: view.segments[index].base, position: first.position + first.header.byteCount(below: offset))
             }

@@ -38,6 +38,7 @@ extension PartitionLog {
                 readers.location = location
                 readers.published.segments = view.segments
                 readers.published.activeSize = view.activeSize
+                readers.published.reachesBucket = view.reachesBucket
                 readers.published.startOffset = max(readers.published.startOffset, view.startOffset)
             }
             raiseRecoveryPoint(to: copy.recoveryPoint)
@@ -58,13 +59,14 @@ extension PartitionLog {
     }
 
     /// Returns whole batches of about `countMax` bytes, and one at least, from the one that holds `offset` on; none at the end of the
-    /// log. Blocks for the disk.
+    /// log. Blocks for the disk. Reads nothing from the bucket.
     package func batches(from offset: Offset, countMax: Int) throws(StorageError) -> [RecordBatch] {
         try withSegments { view throws(StorageError) in try batches(view, from: offset, countMax: countMax) }
     }
 
     private func batches(_ view: Published, from offset: Offset, countMax: Int) throws(StorageError) -> [RecordBatch] {
         guard offset < view.end else { return [] }
+        guard !view.isInBucket(offset) else { throw .inBucket }
         for index in view.segments.indices[PartitionLog.segmentIndex(holding: offset, in: view)...] {
             var reading = SegmentReading(self, index, in: view, .mayBlock)
             let found = try locate(offset, &reading)

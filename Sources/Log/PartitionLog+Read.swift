@@ -65,12 +65,21 @@ extension PartitionLog {
     private static let searchAttemptsMax = 10
 
     /// Reads about `countMax` bytes of batches, from the one that holds `offset` on, none that begins at `limit` or later. With
-    /// `wholeFirst` the first batch is whole even if it is larger.
+    /// `wholeFirst` the first batch is whole even if it is larger. Without `asksBucket` nothing is read or ordered from there.
     package func read(
-        from offset: Offset, limit: Offset, countMax: Int, wholeFirst: Bool, _ wait: DiskAccess = .mayBlock
+        from offset: Offset, limit: Offset, countMax: Int, wholeFirst: Bool, _ wait: DiskAccess = .mayBlock, asksBucket: Bool = true
     ) throws(LogReadError) -> LogRead {
         try readSegments(wait) { view throws(LogReadError) in
-            try read(view, from: offset, limit, countMax, wholeFirst, wait)
+            guard view.isInBucket(offset) else { return try read(view, from: offset, limit, countMax, wholeFirst, wait) }
+            guard asksBucket else { throw .storage(.inBucket) }
+            return try readPiece(holding: offset, of: view) { piece throws(LogReadError) in
+                var found = try read(piece, from: offset, limit, countMax, wholeFirst, wait == .mayBlock ? wait : .memoryOnly)
+                found.endOffset = view.end
+                // The log has more behind the piece, so that nobody should wait for it to grow.
+                let isAtEnd = found.region.map { $0.position + $0.count == piece.activeSize } ?? false
+                if isAtEnd { found.availableCount = max(found.count, 8 << 20) }
+                return (found, isAtEnd)
+            }
         }
     }
 

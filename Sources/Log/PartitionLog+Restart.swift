@@ -14,20 +14,28 @@ extension PartitionLog {
         guard SegmentFiles.bases.contains(offset) else {
             throw .malformed(path: directory, reason: "no log can begin at offset \(offset)")
         }
+        try restartEmpty { () throws(StorageError) in
+            (try beginSegment(at: offset), LogBeginning(startOffset: offset, offset: offset, epochs: LeaderEpochs()))
+        }
+    }
+
+    /// Removes all files, and goes on with the segment that `begin` makes.
+    func restartEmpty(_ begin: () throws(StorageError) -> (Segment, LogBeginning)) throws(StorageError) {
         try withMaintenanceLock { () throws(StorageError) in
             try truncateFailedWriteFiles()
             for segment in view.segments { segment.closeFiles() }
             try truncating { () throws(StorageError) in
                 try removeAllFiles()
-                restart(with: try beginSegment(at: offset))
+                let (segment, beginning) = try begin()
+                restart(with: segment, beginning)
             }
         }
     }
 
-    private func restart(with segment: Segment) {
+    private func restart(with segment: Segment, _ beginning: LogBeginning) {
         writer.withLock { writer in
             writer.tail = LogTail(at: segment.base)
-            writer.producers = ProducerStates()
+            writer.producers = beginning.producers
             writer.snapshots = []
             storeFirstUnstable(of: writer.producers)
         }
@@ -40,10 +48,10 @@ extension PartitionLog {
         // Lowered before the log end offset and raised after it: at no time does it lie beyond the end.
         durableEnd.min(segment.base.rawValue, ordering: .acquiringAndReleasing)
         readers.withLock { readers in
-            readers.epochs = LeaderEpochs()
+            readers.epochs = beginning.epochs
             readers.published = Published(
-                segments: [segment], end: segment.base, activeSize: 0, startOffset: segment.base,
-                truncationCount: readers.published.truncationCount + 1)
+                segments: [segment], end: segment.base, activeSize: 0, startOffset: beginning.startOffset,
+                truncationCount: readers.published.truncationCount + 1, reachesBucket: beginning.startOffset < segment.base)
         }
         raiseRecoveryPoint(to: segment.base)
     }
@@ -52,6 +60,9 @@ extension PartitionLog {
         for entry in try fileSystem.storage.entries(directory).reversed() where SegmentFiles.parse(entry.name) != nil {
             try fileSystem.storage.remove(directory + "/" + entry.name)
         }
+        try fileSystem.storage.syncDirectory(directory)
+        guard view.reachesBucket || configuration.remoteId != nil else { return }
+        try fileSystem.storage.removeIfPresent(directory + "/" + BucketFiles.localStartName)
         try fileSystem.storage.syncDirectory(directory)
     }
 }

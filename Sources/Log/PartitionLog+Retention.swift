@@ -53,7 +53,11 @@ extension PartitionLog {
             configuration, now: now, highWatermark: highWatermark, startOffset: view.startOffset, size: size)
         var found: Expiry?
         for index in view.segments.indices {
-            let facts = try facts(of: index, in: view)
+            var facts = try facts(of: index, in: view)
+            if view.isInBucket(view.startOffset) {
+                // The objects before it go with it. Old timestamps alone say nothing of them.
+                facts.largestTimestamp = max(facts.largestTimestamp, try view.segments[index].lastChange())
+            }
             guard retention.releases(facts) else { break }
             found = Expiry(
                 startOffset: max(facts.end, view.startOffset), includesActive: facts.isActive,
@@ -112,20 +116,26 @@ extension PartitionLog {
             let view = view
             let count = view.segments.indices.dropLast().prefix { view.segments[$0 + 1].base <= view.startOffset }.count
             guard count > 0 else { return [] }
-            let first = view.segments[count].base
-            let removed = view.segments[..<count]
-            for segment in removed { segment.closeFiles() }
-            let paths: [String]
-            do throws(StorageError) {
-                paths = try markDeleted(removed) { $0 < first }
-            } catch {
-                for segment in removed { segment.reopenFiles() }
-                throw error
-            }
-            readers.withLock { $0.published.segments.removeFirst(count) }
+            let paths = try removeFirstSegments(count, of: view)
             if readers.withLock({ $0.epochs.trim(to: view.startOffset) }) { try writeEpochs(fileSystem) }
             return paths
         }
+    }
+
+    /// Only while `maintenanceLock` is held. Returns the paths of the renamed files.
+    func removeFirstSegments(_ count: Int, of view: Published) throws(StorageError) -> [String] {
+        let first = view.segments[count].base
+        let removed = view.segments[..<count]
+        for segment in removed { segment.closeFiles() }
+        let paths: [String]
+        do throws(StorageError) {
+            paths = try markDeleted(removed) { $0 < first }
+        } catch {
+            for segment in removed { segment.reopenFiles() }
+            throw error
+        }
+        readers.withLock { $0.published.segments.removeFirst(count) }
+        return paths
     }
 
     /// Renames the files of `segments`, and the producer snapshots for whose offsets `isObsolete` returns true, and syncs the partition

@@ -43,6 +43,7 @@ extension PartitionLog {
         var configuration: LogConfiguration
         /// Only `move` changes it.
         var location: Location
+        var remote: (any RemoteRecords)?
 
         /// Records the leader epochs of `batches`, which are published next or already.
         mutating func learnEpochs(of entries: ArraySlice<Entry>) {
@@ -60,7 +61,7 @@ extension PartitionLog {
 
     /// The segments and offsets that one read goes by.
     package struct Published: Sendable {
-        /// Never empty, by rising base offset. Local ones are the last.
+        /// Never empty, by rising base offset.
         package var segments: [Segment]
         /// `active.base <= end`.
         package var end: Offset
@@ -68,14 +69,17 @@ extension PartitionLog {
         package var activeSize: Int
         package var startOffset: Offset
         /// How often the log was truncated. Offsets and segments of an earlier count may have other records now.
-        var truncationCount = 0
+        package var truncationCount = 0
+        /// Whether the bucket has the records from the log start offset to the first segment, if there are any.
+        package var reachesBucket = false
 
         package var active: Segment { segments[segments.count - 1] }
 
         /// The first offset that can be read from this machine: `startOffset <= localStartOffset`.
-        package var localStartOffset: Offset {
-            segments[0].isLocal ? startOffset : max(startOffset, segments.first(where: \.isLocal)?.base ?? end)
-        }
+        package var localStartOffset: Offset { reachesBucket ? max(startOffset, segments[0].base) : startOffset }
+
+        /// Whether only the bucket has the record at `offset`.
+        package func isInBucket(_ offset: Offset) -> Bool { reachesBucket && offset >= startOffset && offset < segments[0].base }
 
         /// Published bytes of the segment at `index`.
         package func size(of index: Int) -> Int {

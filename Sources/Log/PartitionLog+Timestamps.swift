@@ -22,7 +22,11 @@ extension PartitionLog {
         atOrAfter timestamp: Timestamp, limit: Offset, _ wait: DiskAccess = .mayBlock
     ) throws(StorageError) -> TimestampedOffset? {
         try withSegments(mayWait: wait == .mayBlock) { view throws(StorageError) in
-            try firstOffset(view, atOrAfter: timestamp, limit: limit, wait)
+            let older = try searchBucket(reaching: timestamp, view) { piece throws(StorageError) in
+                try firstOffset(piece, atOrAfter: timestamp, limit: limit, wait)
+            }
+            if let older { return older }
+            return try firstOffset(view, atOrAfter: timestamp, limit: limit, wait)
         }
     }
 
@@ -54,9 +58,10 @@ extension PartitionLog {
     }
 
     /// Returns the timestamp of the first record at or above `offset`; nil if there is none. Markers of transactions are no records. May
-    /// wait for the disk.
+    /// wait for the disk. For a record in the bucket it is an estimate.
     package func timestamp(ofRecordAt offset: Offset) throws(StorageError) -> Timestamp? {
         try withSegments { view throws(StorageError) in
+            if view.isInBucket(offset) { return try requireRemote().timestamp(near: offset) }
             for index in PartitionLog.segmentIndex(holding: offset, in: view)..<view.segments.count {
                 var reading = SegmentReading(self, index, in: view, .mayBlock)
                 var next = try locate(offset, &reading)
@@ -112,7 +117,14 @@ extension PartitionLog {
     /// Finds the greatest timestamp below `limit` and the first record that has it; nil if no record has a timestamp. As in Kafka the
     /// record may lie below the log start offset, until its segment is deleted.
     package func maxTimestamp(limit: Offset, _ wait: DiskAccess = .mayBlock) throws(StorageError) -> TimestampedOffset? {
-        try withSegments(mayWait: wait == .mayBlock) { view throws(StorageError) in try maxTimestamp(view, limit: limit, wait) }
+        try withSegments(mayWait: wait == .mayBlock) { view throws(StorageError) in
+            let local = try maxTimestamp(view, limit: limit, wait)
+            guard view.isInBucket(view.startOffset),
+                let older = try requireRemote().maxTimestamp(in: view.startOffset..<view.localStartOffset),
+                older >= local?.timestamp ?? .none
+            else { return local }
+            return try firstOffset(atOrAfter: older, limit: limit, wait) ?? local
+        }
     }
 
     private func maxTimestamp(

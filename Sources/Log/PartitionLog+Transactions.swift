@@ -68,6 +68,7 @@ extension PartitionLog {
     package func abortedTransactions(in read: LogRead, mayWait: Bool) throws(StorageError) -> [AbortedTransaction] {
         guard read.count > 0 else { return [] }
         let hasAny = try withSegments(mayWait: mayWait) { view throws(StorageError) -> Bool in
+            if view.isInBucket(read.offset) { return true }
             for segment in view.segments[PartitionLog.segmentIndex(holding: read.offset, in: view)...] {
                 if try !segment.abortedTransactions(mayWait: mayWait).isEmpty { return true }
             }
@@ -83,11 +84,17 @@ extension PartitionLog {
         in offsets: Range<Offset>, mayWait: Bool = true
     ) throws(StorageError) -> [AbortedTransaction] {
         try withSegments(mayWait: mayWait) { view throws(StorageError) in
-            try PartitionLog.abortedTransactions(in: offsets, of: view, mayWait: mayWait)
+            guard view.isInBucket(offsets.lowerBound) else {
+                return try PartitionLog.abortedTransactions(in: offsets, of: view, mayWait: mayWait)
+            }
+            let (found, next) = try abortedInBucket(offsets, view)
+            guard next < offsets.upperBound else { return found }
+            let local = try PartitionLog.abortedTransactions(in: next..<offsets.upperBound, of: view, mayWait: mayWait)
+            return found + local.filter { !found.contains($0) }
         }
     }
 
-    private static func abortedTransactions(
+    static func abortedTransactions(
         in offsets: Range<Offset>, of view: Published, mayWait: Bool
     ) throws(StorageError) -> [AbortedTransaction] {
         var found: [AbortedTransaction] = []

@@ -29,6 +29,8 @@ package final class PartitionLog: Sendable {
     /// The first offset of the first transaction that is not known to have ended, for reads without a lock; `Int64.max` if there is
     /// none. Changed only while `writer` is held.
     let firstUnstable = Atomic<Int64>(.max)
+    /// `isUnseen`.
+    let lacksBucket = Atomic(false)
 
     /// A log whose segments were loaded and whose tail is known.
     package init(
@@ -64,6 +66,8 @@ package final class PartitionLog: Sendable {
     private var activeSegment: Segment { readers.withLock { $0.published.active } }
     package var endOffset: Offset { readers.withLock { $0.published.end } }
     package var startOffset: Offset { readers.withLock { $0.published.startOffset } }
+
+    package var localStartOffset: Offset { readers.withLock { $0.published.localStartOffset } }
 
     /// Bytes of all .log files.
     package var size: Int {

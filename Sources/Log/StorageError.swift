@@ -12,6 +12,8 @@ package enum StorageError: Error, Hashable, Sendable, CustomStringConvertible {
     case malformed(path: String, reason: String)
     /// The log is closed, deleted or moved.
     case closed
+    /// The records are only in the bucket, and not on this machine yet.
+    case inBucket
 
     package var description: String {
         switch self {
@@ -19,6 +21,7 @@ package enum StorageError: Error, Hashable, Sendable, CustomStringConvertible {
         case .corrupt(let path, let position, let reason): "\(path) is corrupt at byte \(position): \(reason)"
         case .malformed(let path, let reason): "\(path): \(reason)"
         case .closed: "the log is closed"
+        case .inBucket: "the records have not come from the bucket yet"
         }
     }
 }

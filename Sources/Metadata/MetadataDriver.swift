@@ -315,6 +315,7 @@ package final class MetadataDriver {
             case .config(let config) where config.resourceType == ConfigurationResource.Kind.topic.rawValue:
                 if let id = controller.image.topicIds[config.resourceName] { changed.topics.insert(id) }
             case .config(let config) where config.resourceType == ConfigurationResource.Kind.group.rawValue: break
+            case .config(let config) where config.resourceName.isEmpty && TieringConfiguration.isState(config.name): break
             case .clearElr(let clear) where !clear.topicName.isEmpty:
                 if let id = controller.image.topicIds[clear.topicName] { changed.topics.insert(id) }
             case .clearElr, .config, .endTransaction, .featureLevel: changed.everything = true

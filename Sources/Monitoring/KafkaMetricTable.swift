@@ -18,7 +18,7 @@ package enum KafkaMetricTable {
     /// Series of one metric that have a partition as their label.
     private static let partitionsMax = 10_000
 
-    private static let all = [traffic, server, log, controller, quorum, topics, groups, process].flatMap(\.self)
+    private static let all = [traffic, server, log, controller, quorum, topics, groups, bucket, process].flatMap(\.self)
 
     package static func families(_ sample: NodeSample) -> [MetricFamily] {
         var sample = sample

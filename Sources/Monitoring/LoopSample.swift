@@ -96,6 +96,8 @@ package struct LoopSample: Sendable {
     /// The share groups whose partitions the node leads.
     package var shares: LoopShares
     package var delays: DelaySample
+    /// Only in the first loop of a broker with a bucket, or with topics that need one.
+    package var bucket: BucketSample?
 
     package init(
         index: Int, counters: LoopCounters, connections: [String: Int], requestBytes: Int, groups: [GroupSample],

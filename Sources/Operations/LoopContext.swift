@@ -6,6 +6,7 @@ package import Basics
 package import Bytes
 import ClusterImage
 package import Environment
+package import Log
 package import Metadata
 package import Peers
 package import Replicas
@@ -64,6 +65,25 @@ package final class LoopContext {
             back.confinement.post { back.value(value) }
         }
     }
+
+    /// Finds the first record of `replica` with `time` or a later one, on the pool. It waits for the bucket as long as `isWanted` says so.
+    package func findOffset(
+        at time: Timestamp, in replica: Partition, limit: Offset, while isWanted: @escaping () -> Bool,
+        then: @escaping (Result<Offset?, StorageError>) -> Void
+    ) {
+        runOnPool {
+            Result { () throws(StorageError) in try replica.log.firstOffset(atOrAfter: time, limit: limit, .mayBlock)?.offset }
+        } then: { [self] found in
+            guard isWanted() else { return }
+            guard case .failure(.inBucket) = found else { return then(found) }
+            _ = loop.schedule(at: loop.now + LoopContext.bucketDelay) {
+                self.findOffset(at: time, in: replica, limit: limit, while: isWanted, then: then)
+            }
+        }
+    }
+
+    /// The time after which work on the pool is repeated that has lacked records from the bucket.
+    package static let bucketDelay = Duration.milliseconds(50)
 }
 
 extension Partition {

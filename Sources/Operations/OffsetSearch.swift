@@ -2,7 +2,8 @@
 // it if some data is not in memory or is compressed, and does it alone for many partitions.
 
 package import Basics
-import Environment
+package import Bytes
+package import Environment
 import Log
 import Metadata
 package import Replicas
@@ -19,8 +20,12 @@ package struct OffsetSearch: Sendable {
         case time(Timestamp)
         /// The record with the greatest timestamp (KIP-734).
         case greatestTime
-        /// An offset in object storage, where no segment lies.
-        case remote
+        /// The last offset that the bucket has without a hole (KIP-1005), and the first one behind it (KIP-1023).
+        case lastUploaded, firstPending
+        /// Where a follower begins whose next records are only in the bucket: at the first segment, or at that of `firstPending`.
+        case beginning(skipsUploaded: Bool)
+        /// No offset: only the errors of the partition.
+        case nothing
     }
 
     /// All fields are negative if there is no such record.
@@ -28,6 +33,8 @@ package struct OffsetSearch: Sendable {
         package var offset = Offset.none
         package var time = Timestamp.none
         package var epoch = LeaderEpoch.none
+        /// An encoded `LogBeginning`.
+        package var beginning = ByteSlice.empty
     }
 
     private struct Part: Sendable {
@@ -39,7 +46,7 @@ package struct OffsetSearch: Sendable {
         /// one that clients have seen (KIP-207).
         var knowsHighWatermark = true
 
-        var readsRecords: Bool { ![.start, .localStart, .end, .remote].contains(target) }
+        var readsRecords: Bool { ![.start, .localStart, .end, .lastUploaded, .firstPending, .nothing].contains(target) }
     }
 
     /// The most searches in logs that an event loop does at once.
@@ -67,8 +74,30 @@ package struct OffsetSearch: Sendable {
             })
     }
 
-    /// `then` gets one result for each partition, in their order.
-    package func run(for caller: any Caller, then: @escaping ([Result<Found, PartitionError>]) -> Void) {
+    /// `then` gets one result for each partition, in their order. Searches that wait for the bucket are repeated until `deadline`.
+    package func run(
+        for caller: any Caller, on loop: any EventLoop, until deadline: Instant,
+        then: @escaping ([Result<Found, PartitionError>]) -> Void
+    ) {
+        var (deadline, delay) = (deadline, Duration.milliseconds(5))
+        func finish(_ results: [Result<Found, PartitionError>]) {
+            let late = results.indices.filter { if case .failure(.bucketIsLate) = results[$0] { true } else { false } }
+            guard !late.isEmpty, loop.now < deadline, caller.canBeAnswered else { return then(results) }
+            caller.park { _ in deadline = loop.now }
+            var rest = self
+            (rest.parts, delay) = (late.map { parts[$0] }, min(delay * 2, .milliseconds(200)))
+            _ = loop.schedule(at: loop.now + delay) {
+                rest.run(for: caller) { found in
+                    var all = results
+                    for (index, result) in zip(late, found) { all[index] = result }
+                    finish(all)
+                }
+            }
+        }
+        run(for: caller, then: finish)
+    }
+
+    private func run(for caller: any Caller, then: @escaping ([Result<Found, PartitionError>]) -> Void) {
         let searchCount = parts.count { (try? $0.get().readsRecords) ?? false }
         if searchCount <= OffsetSearch.briefSearchesMax, let results = run(.memoryOnly) { return then(results) }
         caller.runOnPool({ self.run(.mayBlock) ?? self.parts.map { _ in .failure(.storage) } }, then: then)
@@ -90,6 +119,11 @@ package struct OffsetSearch: Sendable {
 
     private func result(of part: Part, _ access: DiskAccess) -> Result<Found, PartitionError>? {
         do {
+            if case .beginning(let skipsUploaded) = part.target {
+                guard access == .mayBlock else { return nil }
+                let beginning = try part.replica.log.beginning(near: skipsUploaded ? part.replica.uploadedEnd : .zero)
+                return .success(Found(offset: beginning.offset, beginning: beginning.encoded))
+            }
             let found = try find(part.target, part.replica, access)
             let dependsOnHighWatermark = part.target == .end || (part.readsRecords && found == nil)
             if dependsOnHighWatermark, !part.knowsHighWatermark, limit != .logEnd { return .failure(.highWatermarkUnknown) }
@@ -98,6 +132,8 @@ package struct OffsetSearch: Sendable {
             return .success(Found(offset: found.offset, time: found.timestamp, epoch: epoch ?? .none))
         } catch .file(let error) where error.kind == .wouldBlock {
             return nil
+        } catch .inBucket {
+            return .failure(.bucketIsLate)
         } catch {
             logger.error(
                 "log", "cannot search the log for an offset", [("partition", "\(part.replica.id)"), ("reason", "\(error)")])
@@ -109,11 +145,26 @@ package struct OffsetSearch: Sendable {
         let end = limit == .logEnd ? replica.log.endOffset : limit == .lastStable ? replica.lastStableOffset : replica.highWatermark
         switch target {
         case .start: return TimestampedOffset(timestamp: .none, offset: replica.log.startOffset)
-        case .localStart: return TimestampedOffset(timestamp: .none, offset: replica.log.view.localStartOffset)
+        case .localStart: return TimestampedOffset(timestamp: .none, offset: replica.log.localStartOffset)
         case .end: return TimestampedOffset(timestamp: .none, offset: end)
         case .time(let time): return try replica.log.firstOffset(atOrAfter: time, limit: end, access)
         case .greatestTime: return try replica.log.maxTimestamp(limit: end, access)
-        case .remote: return nil
+        case .lastUploaded:
+            let end = replica.uploadedEnd
+            return end > replica.log.startOffset ? TimestampedOffset(timestamp: .none, offset: end + -1) : nil
+        case .firstPending:
+            let end = replica.uploadedEnd
+            let isKnown = replica.log.configuration.remoteId != nil && end >= replica.log.localStartOffset
+            return isKnown ? TimestampedOffset(timestamp: .none, offset: end) : nil
+        case .beginning, .nothing: return nil
         }
+    }
+}
+
+extension Partition {
+    /// The first offset of the log that is not known to be in the bucket.
+    fileprivate var uploadedEnd: Offset {
+        let start = log.startOffset
+        return log.remote?.uploadedEnd(from: start) ?? start
     }
 }

@@ -51,6 +51,8 @@ package struct PartitionRead: Sendable {
     /// Bytes that count towards what the client waits for; see `LogRead`.
     var availableCount = 0
     var ahead: ReadAhead?
+    /// The offset whose records are on their way from the bucket.
+    var awaited = Offset.none
     /// Offset and high watermark of the follower that reads, and the log end offset here.
     var follows: (offset: Offset, highWatermark: Offset, logEnd: Offset)?
 
@@ -136,7 +138,8 @@ package struct PartitionReader: Sendable {
         }
         do throws(LogReadError) {
             let read = try replica.log.read(
-                from: position.offset, limit: limit, countMax: min(position.bytesMax, budget), wholeFirst: isFirst, access)
+                from: position.offset, limit: limit, countMax: min(position.bytesMax, budget), wholeFirst: isFirst, access,
+                asksBucket: self.limit != .logEnd)
             if self.limit == .lastStable { result.aborted = try abortedTransactions(in: read, replica, access) }
             (result.logStart, result.region, result.ahead) = (read.startOffset, read.region, read.ahead)
             (result.count, result.availableCount) = (read.count, read.availableCount)
@@ -144,6 +147,11 @@ package struct PartitionReader: Sendable {
             return result
         } catch {
             if case .storage(.file(let error)) = error, error.kind == .wouldBlock { return nil }
+            if case .storage(.inBucket) = error {
+                guard self.limit != .logEnd else { return PartitionRead(.movedToBucket) }
+                (result.logStart, result.awaited) = (replica.log.startOffset, position.offset)
+                return result
+            }
             log(error, replica, position)
             return PartitionRead(PartitionError(error))
         }

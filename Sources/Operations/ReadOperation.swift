@@ -142,12 +142,12 @@ package final class ReadOperation {
                 result.follows.map { follows in
                     replica.watchForReplica(at: follows.logEnd, knowing: awaitsRecords ? nil : follows.highWatermark, notify: wake)
                 } ?? replica.watch(above: result.highWatermark, notify: wake)
-            guard let token else {
-                // The partition has grown since it was read.
+            if let token { watches.append((replica, token)) }
+            guard token != nil, result.awaited == .none || !replica.log.isAtHand(result.awaited) else {
+                // The partition has grown since it was read, or the bucket has sent its records.
                 stopWatching()
                 return wake()
             }
-            watches.append((replica, token))
         }
     }
 

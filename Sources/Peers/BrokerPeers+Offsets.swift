@@ -8,6 +8,12 @@ package enum LogEdge: Int64, Sendable {
     case start = -2
     /// The high watermark at a leader; the log end offset for whoever asks any replica.
     case end = -1
+    /// The last offset that the bucket has without a hole (KIP-1005).
+    case lastUploaded = -5
+    /// Only Martlet has these two. The response has a `LogBeginning`: at the first segment of the leader, or at the one with the first record that
+    /// is not in the bucket.
+    case firstBeginning = -100
+    case lastBeginning = -101
 }
 
 /// What a broker has responded for one partition.
@@ -40,9 +46,10 @@ extension BrokerPeers {
         }
     }
 
-    /// Asks one broker; the result is empty if it does not respond. With `ofAnyReplica` a follower responds, too.
+    /// Asks one broker; the result is empty if it does not respond. With `ofAnyReplica` a follower responds, too. For a partition in `epochs` only its leader in that epoch does.
     package func find(
-        _ edge: LogEdge, of partitions: [TopicPartition], at broker: NodeId, ofAnyReplica: Bool = false, timeout: Duration,
+        _ edge: LogEdge, of partitions: [TopicPartition], at broker: NodeId, ofAnyReplica: Bool = false,
+        epochs: [TopicPartition: LeaderEpoch] = [:], timeout: Duration,
         then: @escaping ([TopicPartition: PeerOffset]) -> Void
     ) {
         let request = ListOffsetsRequest {
@@ -53,7 +60,7 @@ extension BrokerPeers {
                     $0.partitions = partitions.map { partition in
                         ListOffsetsRequest.ListOffsetsPartition {
                             $0.partitionIndex = partition.partition
-                            $0.currentLeaderEpoch = -1
+                            $0.currentLeaderEpoch = epochs[partition]?.rawValue ?? -1
                             $0.timestamp = edge.rawValue
                         }
                     }

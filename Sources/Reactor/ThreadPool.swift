@@ -38,13 +38,13 @@ package final class ThreadPool: Pool {
 
     package init() {}
 
-    /// Starts `count` threads.
+    /// Starts `count` threads more.
     package func start(count: Int, stackSize: Int) {
         precondition(count > 0, "a pool has at least one thread")
         let threads = (0..<count).map { index in
             Thread(name: "pool-\(index)", stackSize: stackSize) { self.work() }
         }
-        queue.withLock { $0.threads = threads }
+        queue.withLock { $0.threads += threads }
     }
 
     package func run(_ work: @escaping @Sendable () -> Void) {

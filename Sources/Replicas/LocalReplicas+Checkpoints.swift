@@ -120,7 +120,9 @@ extension LocalReplicas {
             checkpoints.topicIds[id.topic] = entry.partition.topicId
             checkpoints.recoveryPoints[id] = log.recoveryPoint
             checkpoints.highWatermarks[id] = entry.partition.highWatermark
-            if view.startOffset > view.segments[0].base { checkpoints.startOffsets[id] = view.startOffset }
+            if view.startOffset > view.segments[0].base || log.configuration.remoteId != nil || view.reachesBucket {
+                checkpoints.startOffsets[id] = view.startOffset
+            }
         }
         // Future replicas are in another directory than their replicas.
         for (id, future) in futures where future.folder === folder {

@@ -138,7 +138,7 @@ extension LocalReplicas {
         }
         guard let found = state.withLock({ $0.incomplete[id] }), found.topicId == replica.topicId,
             found.missing.state != .accepted, partition.leader != .none
-        else { return true }
+        else { return partition.leader != localId || hasSeenBucket(replica) }
         if partition.leader == localId {
             if found.missing.state == .refilling, replica.log.endOffset >= found.missing.end {
                 try forgetMissing(replica, found.missing)
@@ -148,6 +148,7 @@ extension LocalReplicas {
                 state.withLock { $0.incomplete[id]?.isWaiting = true }
                 return false
             }
+            guard hasSeenBucket(replica) else { return false }
             return try accept(replica)
         } else if found.missing.state != .refilling {
             return try startRefilling(replica, found.missing)
@@ -177,7 +178,12 @@ extension LocalReplicas {
     private func startRefilling(_ replica: Partition, _ missing: MissingRecords) throws(StorageError) -> Bool {
         let log = replica.log
         if missing.start < log.endOffset {
-            let isTruncated = try changeLog(of: replica) { log throws(StorageError) in _ = try log.truncate(to: missing.start) }
+            let isTruncated = try changeLog(of: replica) { log throws(StorageError) in
+                guard log.view.reachesBucket, missing.start < log.localStartOffset else {
+                    return _ = try log.truncate(to: missing.start)
+                }
+                try log.truncateReplicaFully(startingAt: log.startOffset)
+            }
             guard isTruncated else { return false }
             try writeCheckpoints(ofLog: replica.id)
         }
@@ -199,10 +205,12 @@ extension LocalReplicas {
     private func accept(_ replica: Partition) throws(StorageError) -> Bool {
         let (id, log, now) = (replica.id, replica.log, environment.clock.now)
         guard var missing = state.withLock({ $0.incomplete[id]?.missing }) else { return true }
-        guard missing.state != .suspected else {
+        let rest = missing.ranges.map { log.view.reachesBucket ? $0.clamped(to: log.localStartOffset..<Offset(.max)) : $0 }
+        guard missing.state != .suspected, let lacking = MissingRecords(rest) else {
             state.withLock { $0.incomplete[id] = nil }
             return true
         }
+        missing = lacking
         missing.state = .accepted
         let accepted = missing
         let isFilled = try changeLog(of: replica) { log throws(StorageError) in

@@ -175,7 +175,13 @@ extension LocalReplicas {
         target.configuration = source.configuration
         if try future.replica.align(target) { try writeCheckpoints(of: future.folder) }
         let end = source.endOffset
-        let batches = try source.batches(from: target.endOffset, countMax: LocalReplicas.stepBytes)
+        let batches: [RecordBatch]
+        do throws(StorageError) {
+            batches = try source.batches(from: target.endOffset, countMax: LocalReplicas.stepBytes)
+        } catch .inBucket {
+            // The next step begins the copy anew.
+            return .copied(bytes: 0, isWhole: false)
+        }
         guard let first = batches.first else {
             target.advanceStart(to: source.startOffset)
             return .copied(bytes: 0, isWhole: true)
@@ -230,7 +236,7 @@ extension LocalReplicas {
         let log = future.replica.log
         // The log may have grown since the copy caught up.
         for _ in 0..<LocalReplicas.lastStepsMax where copy.endOffset != log.endOffset { _ = try self.copy(future) }
-        guard copy.endOffset == log.endOffset else { return nil }
+        guard copy.endOffset == log.endOffset, !log.isUnseen else { return nil }
         if try future.replica.align(copy) {
             try writeCheckpoints(of: future.folder)
             return nil
@@ -360,7 +366,7 @@ extension LocalReplicas {
         }
         let configuration = configuration(of: topic, image)
         if let known = state.withLock({ $0.replicas[id] }) {
-            return try resume(id, directory, folder, known, LogConfiguration(configuration, of: id), checkpoints)
+            return try resume(id, directory, folder, known, LogConfiguration(configuration, of: id, topic.id), checkpoints)
         }
         guard try folder.isComplete(directory), state.withLock({ $0.failed[id] == nil }) else {
             return logger.warning(

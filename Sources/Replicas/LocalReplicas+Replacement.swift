@@ -13,7 +13,7 @@ extension LocalReplicas {
     func replaceDamaged(_ id: TopicPartition, _ failed: Failed, _ partition: PartitionImage) throws(StorageError) -> Bool {
         switch failed.reason {
         case .corrupt, .malformed: break
-        case .file, .closed: return false
+        case .file, .closed, .inBucket: return false
         }
         // An empty log must not replace the damaged one while an election may rely on this replica. The controller removes it
         // from both sets when it learns that the log is lost.

@@ -45,13 +45,14 @@ extension LocalReplicas {
         _ partition: PartitionImage, _ replica: Partition, _ configuration: TopicConfiguration
     ) {
         precondition(partition.replicas.contains(localId), "only an assigned replica gets a role")
-        replica.log.configuration = LogConfiguration(configuration, of: replica.id)
+        replica.log.configuration = LogConfiguration(configuration, of: replica.id, replica.topicId)
         let window = configuration.dedupMilliseconds
         replica.setIdRules(window > 0 ? IdRules(window: window, environment: environment, time: maintenance.time) : nil)
         replica.setSyncPolicy(SyncPolicy(configuration))
         replica.setBacklogRules(BacklogRules(configuration.queue, ofTopic: replica.id.topic))
         if configuration.queue.isQueue { hasQueues.store(true, ordering: .relaxed) }
         guard state.withLock({ $0.isRegistered }) else { return }
+        leaveBucketIfDisabled(replica, configuration)
         do throws(StorageError) {
             guard try prepare(replica, partition, allowsUnclean: configuration.allowsUncleanElection) else {
                 return replica.resign()

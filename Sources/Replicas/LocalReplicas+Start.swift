@@ -99,9 +99,9 @@ extension LocalReplicas {
             // nothing must not prevent the start.
             if found == nil { try? folder.adopt(id, topicId: topic.id) }
             let replica = try load(
-                id, topicId: topic.id, folder: folder, configuration: LogConfiguration(configuration, of: id),
+                id, topicId: topic.id, folder: folder, configuration: LogConfiguration(configuration, of: id, topic.id),
                 isClean: folder.isClean, checkpoints: checkpoints)
-            try compare(replica.log, topicId: topic.id, checkpoints, LogConfiguration(configuration, of: id))
+            try compare(replica.log, topicId: topic.id, checkpoints, LogConfiguration(configuration, of: id, topic.id))
             state.withLock { $0.replicas[id] = (replica, folder) }
         } catch {
             quarantine(

@@ -24,6 +24,8 @@ package final class LocalReplicas: Sendable {
         var topicsToRetry: Set<Uuid> = []
         /// Replicas whose logs lack records that they had.
         var incomplete: [TopicPartition: Incomplete] = [:]
+        /// Empty replicas that are to lead, and look into the bucket first.
+        var unseenLeaders: Set<TopicPartition> = []
         /// Log directories with an unreadable checkpoint that has not been written again.
         var lacksCheckpoints: Set<ObjectIdentifier> = []
         /// The node has registered with the epoch of a clean shutdown.
@@ -205,7 +207,7 @@ package final class LocalReplicas: Sendable {
         if let failed, failed.topicId == topicId, try !replaceDamaged(id, failed, partition) {
             guard failed.reason.isTransient else { throw failed.reason }
             let replica = try load(
-                id, topicId: topicId, folder: failed.folder, configuration: LogConfiguration(configuration, of: id),
+                id, topicId: topicId, folder: failed.folder, configuration: LogConfiguration(configuration, of: id, topicId),
                 isClean: failed.folder.isClean, checkpoints: failed.checkpoints)
             state.withLock { state in
                 state.failed[id] = nil
@@ -216,7 +218,7 @@ package final class LocalReplicas: Sendable {
         let folder = try folder(for: partition, id)
         let directory = folder.directory(of: id)
         if try folder.fileSystem.storage.attributes(directory) != nil, try folder.topicId(of: id) != topicId {
-            try scheduleDeletion(id, folder, delay: LogConfiguration(configuration, of: id).fileDeleteDelay)
+            try scheduleDeletion(id, folder, delay: .milliseconds(configuration.fileDeleteDelayMilliseconds))
         }
         let isNew = try folder.fileSystem.storage.attributes(directory) == nil
         if isNew {
@@ -224,9 +226,8 @@ package final class LocalReplicas: Sendable {
             for other in folders where other !== folder { removeBeginning(of: id, in: other) }
         }
         let replica = try load(
-            id, topicId: topicId, folder: folder, configuration: LogConfiguration(configuration, of: id),
-            isClean: isNew,
-            checkpoints: LogFolder.Checkpoints())
+            id, topicId: topicId, folder: folder, configuration: LogConfiguration(configuration, of: id, topicId),
+            isClean: isNew, checkpoints: LogFolder.Checkpoints(), isNewPartition: partition.leaderEpoch.rawValue == 0)
         state.withLock { $0.replicas[id] = (replica, folder) }
         return replica
     }
@@ -239,7 +240,7 @@ package final class LocalReplicas: Sendable {
         if let preferred, !preferred.health.isOffline { return preferred }
         let usable = folders.filter { !$0.health.isOffline }
         // An existing replica may be in a log directory that is offline.
-        let isNew = partition.leaderEpoch.rawValue == 0 && partition.partitionEpoch == 0
+        let isNew = partition.partitionEpoch == 0
         guard isNew || (usable.count == folders.count && unopened.isEmpty), !usable.isEmpty else {
             let path = unopened.first ?? folders.first { $0.health.isOffline }?.path ?? ""
             throw .file(FileError(.offline, "open", path: path))
@@ -260,7 +261,7 @@ package final class LocalReplicas: Sendable {
 
     func load(
         _ id: TopicPartition, topicId: Uuid, folder: LogFolder, configuration: LogConfiguration, isClean: Bool,
-        checkpoints: LogFolder.Checkpoints
+        checkpoints: LogFolder.Checkpoints, isNewPartition: Bool = false
     ) throws(StorageError) -> Partition {
         try requireFiles(for: folder.directory(of: id))
         var loader = LogLoader(
@@ -268,7 +269,8 @@ package final class LocalReplicas: Sendable {
             configuration: configuration, isClean: isClean, recoveryPoint: checkpoints.recoveryPoints[id] ?? .zero,
             unsynced: checkpoints.unsynced, handles: handles, progress: progress)
         let log = try loader.load(
-            startOffset: checkpoints.startOffsets[id] ?? .zero, highWatermark: checkpoints.highWatermarks[id])
+            startOffset: checkpoints.startOffsets[id] ?? .zero, highWatermark: checkpoints.highWatermarks[id],
+            mayBeInBucket: configuration.remoteId != nil && !isNewPartition)
         log.recordCompacted(below: checkpoints.cleanedOffsets[id])
         logRecovery(loader.recovery, of: log)
         return Partition(

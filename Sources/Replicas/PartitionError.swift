@@ -22,6 +22,10 @@ package enum PartitionError: Error, Hashable, Sendable {
     case highWatermarkUnknown
     case offsetOutOfRange
     case damage
+    /// A follower asks for records that are only in the bucket.
+    case movedToBucket
+    /// A search needs records from the bucket, which have not come in time.
+    case bucketIsLate
     /// The log has failed, or cannot be read now.
     case storage
 
@@ -30,6 +34,7 @@ package enum PartitionError: Error, Hashable, Sendable {
         // The topic was deleted, or the replica has moved: the client must ask for the leader.
         case .closed: self = .notLeader
         case .corrupt: self = .damage
+        case .inBucket: self = .bucketIsLate
         default: self = .storage
         }
     }
@@ -57,6 +62,8 @@ package enum PartitionError: Error, Hashable, Sendable {
         // end and without a message, and take an empty response for the end of the log.
         case .damage: .corruptMessage
         case .storage: .kafkaStorageError
+        case .movedToBucket: .offsetMovedToTieredStorage
+        case .bucketIsLate: .requestTimedOut
         }
     }
 

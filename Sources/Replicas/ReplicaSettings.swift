@@ -37,7 +37,7 @@ extension ReplicaService {
 
 extension LogConfiguration {
     /// The settings for the log of `partition`.
-    init(_ topic: TopicConfiguration, of partition: TopicPartition) {
+    init(_ topic: TopicConfiguration, of partition: TopicPartition, _ topicId: Uuid) {
         self.init()
         // An FNV-1a hash: it differs between partitions and stays the same after a restart.
         jitterSeed = partition.description.utf8.reduce(0xcbf2_9ce4_8422_2325) { ($0 ^ UInt64($1)) &* 0x100_0000_01b3 }
@@ -57,6 +57,11 @@ extension LogConfiguration {
         segmentJitter = .milliseconds(topic.segmentJitterMilliseconds)
         segmentIndexBytes = topic.segmentIndexBytes
         indexIntervalBytes = topic.indexIntervalBytes
+        guard let tiering = topic.tiering, !topic.isCompacted else { return }
+        remoteId = tiering.id(topicId)
+        // Only whole segments leave the disk.
+        segmentBytes = min(segmentBytes, PartitionLog.objectBytesMax)
+        segmentAge = min(segmentAge, .milliseconds(tiering.rollMilliseconds))
     }
 }
 

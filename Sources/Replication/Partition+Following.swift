@@ -154,7 +154,11 @@ extension Partition {
         let alteration = Alteration(epoch: epoch, checkpoint: checkpoint, completion: completion) { log throws(StorageError) in
             let end = target(log)
             // `truncate` cannot go below the first segment.
-            if end < log.view.segments[0].base { try log.truncateFully(startingAt: end) } else { _ = try log.truncate(to: end) }
+            if end < log.view.segments[0].base {
+                try log.truncateReplicaFully(startingAt: end)
+            } else {
+                _ = try log.truncate(to: end)
+            }
             // The leader may not know epochs without records.
             log.forgetEmptyEpochs()
         }
@@ -168,7 +172,19 @@ extension Partition {
         completion: @escaping @Sendable (FollowerResult) -> Void
     ) {
         let alteration = Alteration(epoch: epoch, checkpoint: checkpoint, completion: completion) { log throws(StorageError) in
-            try log.truncateFully(startingAt: offset)
+            try log.truncateReplicaFully(startingAt: offset)
+        }
+        acquireLane { _ in self.alter(alteration, pool, loop) }
+    }
+
+    /// Restarts the log behind the records that the leader has only in the bucket.
+    package func restart(
+        at beginning: LogBeginning, in epoch: LeaderEpoch, pool: any Pool, on loop: any EventLoop,
+        checkpoint: @escaping @Sendable () throws(StorageError) -> Void,
+        completion: @escaping @Sendable (FollowerResult) -> Void
+    ) {
+        let alteration = Alteration(epoch: epoch, checkpoint: checkpoint, completion: completion) { log throws(StorageError) in
+            try log.restart(at: beginning)
         }
         acquireLane { _ in self.alter(alteration, pool, loop) }
     }
@@ -213,8 +229,8 @@ extension Partition {
             isAltered = true
             // Committed records are truncated only after an unclean election.
             committedEnd.min(log.endOffset.rawValue, ordering: .acquiringAndReleasing)
-            // The leader has deleted the records below the log start offset, so they were committed.
-            raiseHighWatermark(to: log.startOffset)
+            // The leader has deleted or uploaded the records before the first one here, so they were committed.
+            raiseHighWatermark(to: log.localStartOffset)
             try alteration.checkpoint()
             return (.done(end: log.endOffset), .release)
         } catch .file(let error) where !folder.isOffline && (isAltered || log.needsTruncationRetry) {

@@ -11,6 +11,19 @@ extension Partition {
         try changeIfIdle(appendingOn: loop) { log throws(StorageError) in try log.rollActive() }
     }
 
+    /// Lets an empty replica without a role go on behind the records in the bucket, as `changeIfIdle` does. Without `beginning` it has none.
+    package func beginBehindBucket(_ beginning: LogBeginning?, appendingOn loop: any EventLoop) throws(StorageError) -> Bool {
+        try changeIfIdle(appendingOn: loop) { log throws(StorageError) in
+            guard log.isUnseen, leader == nil, follower == nil else { return }
+            if let beginning, beginning.offset > log.endOffset {
+                try log.restart(at: beginning)
+                raiseHighWatermark(to: beginning.offset)
+            }
+            log.markSeen()
+            log.removeUnseenMark()
+        }
+    }
+
     /// Runs `body`, which changes the end of the log. Returns false, and does nothing, if the lane is taken. Blocks, so only for the pool.
     /// `loop` then writes the appends that were queued meanwhile. `body` may truncate the log only of a replica without a role.
     package func changeIfIdle(

@@ -34,8 +34,8 @@ extension Partition {
     /// Blocks, so only for the pool.
     package func align(_ copy: PartitionLog) throws(StorageError) -> Bool {
         let end = copy.endOffset
-        if end < log.startOffset || (end > log.endOffset && copy.startOffset >= log.endOffset) {
-            try copy.truncateFully(startingAt: log.startOffset)
+        if end < log.localStartOffset || (end > log.endOffset && copy.localStartOffset >= log.endOffset) {
+            try restart(copy)
             return true
         }
         let epoch = copy.epochs.epoch(at: end + -1) ?? .none
@@ -44,7 +44,12 @@ extension Partition {
             target = min(target, PartitionFollower.truncationOffset(copy.epochs, end: end, diverging: diverging))
         }
         guard target < end || copy.needsTruncationRetry else { return false }
-        _ = try copy.truncate(to: target)
+        if copy.view.isInBucket(target) { try restart(copy) } else { _ = try copy.truncate(to: target) }
         return true
+    }
+
+    private func restart(_ copy: PartitionLog) throws(StorageError) {
+        guard log.localStartOffset > log.startOffset else { return try copy.truncateFully(startingAt: log.startOffset) }
+        try copy.restart(at: try log.beginning(near: .zero))
     }
 }

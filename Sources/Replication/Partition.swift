@@ -107,8 +107,8 @@ package final class Partition: Sendable {
         self.log = log
         location = Mutex(folder)
         state = Mutex(State())
-        // Only committed records are deleted, so the log start offset is committed even if the checkpoint is older or lost.
-        let committed = max(log.startOffset, min(highWatermark, log.endOffset))
+        // Only committed records are deleted, so the first one here is committed even if the checkpoint is older or lost.
+        let committed = max(log.localStartOffset, min(highWatermark, log.endOffset))
         committedEnd = Atomic(committed.rawValue)
         log.dropCommittedTransactions(below: committed)
     }
@@ -172,6 +172,11 @@ package final class Partition: Sendable {
             state.watchers.append(Watcher(id: state.nextWatcher, notify: notify))
             return WatchToken(id: state.nextWatcher)
         }
+    }
+
+    /// Notifies the watchers of `watch`, since records have come from the bucket.
+    package func wakeReaders() {
+        for watcher in state.withLock({ exchange(&$0.watchers, with: []) }) { watcher.notify() }
     }
 
     /// Removes a watcher. Does nothing if it was notified already.

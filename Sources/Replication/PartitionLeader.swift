@@ -102,6 +102,11 @@ package struct PartitionLeader: Hashable, Sendable {
         followers.reduce(localStart) { least, follower in isLive(follower.id) ? min(least, follower.start) : least }
     }
 
+    /// The least log start offset of the maximal ISR: no replica that can lead next has records below it.
+    package func confirmedStart(localStart: Offset) -> Offset {
+        lowWatermark(localStart: localStart) { isInMaximalInSyncSet($0) || leaving.contains($0) }
+    }
+
     /// Updates `isJoining` of a follower.
     mutating func updateJoining(at index: Int, logEnd: Offset, now: Instant, lagMax: Duration) {
         let follower = followers[index]

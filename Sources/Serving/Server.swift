@@ -23,6 +23,7 @@ package import WireProtocol
 package final class Server: Sendable {
     package let node: NodeContext
     package let replicas: ReplicaService
+    package let bucket: any Bucket
     let apis: ApiTable
     /// The logins of the listeners that have them, by name.
     let logins: [String: LoginRules]
@@ -40,7 +41,10 @@ package final class Server: Sendable {
     private let shards: PerLoop<Shard>
     private let openAddresses = Mutex([SocketAddress]())
 
-    package init(_ replicas: ReplicaService, _ listeners: Listeners, apis: ApiTable, logins: [String: LoginRules]) {
+    package init(
+        _ replicas: ReplicaService, _ listeners: Listeners, apis: ApiTable, logins: [String: LoginRules], bucket: any Bucket
+    ) {
+        self.bucket = bucket
         (node, self.replicas, self.listeners, self.apis, self.logins) = (replicas.node, replicas, listeners, apis, logins)
         let count = node.environment.loops.count
         (shards, shareLoops, delayLoops) = (PerLoop(count: count), ShareLoops(count: count), PerLoop(count: count))

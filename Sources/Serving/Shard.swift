@@ -17,6 +17,7 @@ import Peers
 import Quotas
 package import Replicas
 package import Shares
+import Tiering
 
 /// Limits from the node's configuration.
 package struct Limits: Sendable {
@@ -47,6 +48,8 @@ package final class Shard {
     let transactions: TransactionCoordinators
     package let shares: LocalShareGroups
     package let delays: LoopDelays
+    /// Only the first loop of a broker has it.
+    private let tiering: BucketService?
     /// Fetchers for the replicas that follow leaders on other brokers.
     private let fetchers: ReplicaFetchers
     var sessions: FetchSessions
@@ -62,6 +65,9 @@ package final class Shard {
         transactions = TransactionCoordinators(context, groups, among: server.transactionDrivers)
         shares = LocalShareGroups(context, groups, among: server.shareLoops)
         delays = LoopDelays(context, among: server.delayLoops)
+        tiering =
+            loop.index > 0 || !server.node.configuration.isBroker
+            ? nil : BucketService(context, server.bucket) { [context] in server.savedOffsets(in: context, then: $0) }
         fetchers = ReplicaFetchers(loop: loop, service: server.replicas)
         sessions = FetchSessions(max: limits.fetchSessionsMax / server.node.environment.loops.count)
         limited = LimitedKinds(context.view.image.quotas)
@@ -91,6 +97,7 @@ package final class Shard {
         transactions.updateView()
         shares.updateView()
         delays.updateView()
+        tiering?.updateView()
     }
 
     /// What the metrics tell of this loop.
@@ -99,15 +106,18 @@ package final class Shard {
         counters.times = counters.times.withoutTurn(from: loop.now)
         (counters.connectionsAccepted, counters.delayedConnections) = (connections.acceptedCount, connections.delayedCount)
         counters.refusedConnections = connections.refusedCounts
-        return LoopSample(
+        var sample = LoopSample(
             index: loop.index, counters: counters, connections: connections.counts, requestBytes: connections.heldBytes,
             groups: groups.samples, transactions: transactions.states, shares: shares.sample, delays: delays.sample)
+        sample.bucket = tiering?.sample
+        return sample
     }
 
     /// Responds to all requests in flight, closes all connections, then calls `completion`.
     func drain(_ completion: @escaping () -> Void) {
         shares.isDraining = true
         fetchers.close()
+        tiering?.close()
         connections.drain { [self] in
             groups.close()
             shares.close()

@@ -100,6 +100,7 @@ struct DeadLetterBatch: Sendable {
             switch error {
             case .storage(.file(let error)): throw .file(error)
             case .storage(.closed): throw .closed
+            case .storage(.inBucket): throw .inBucket
             case .storage, .damaged, .offsetOutOfRange: return ([:], offset + 1)
             }
         }

@@ -135,7 +135,7 @@ extension SharePartitionLeader {
         return byteCount > 0 && window.expiriesEnd < readableEnd.rawValue ? count : byteCount
     }
 
-    /// Reads batches that are in memory.
+    /// Reads batches that are in memory. Returns none while they are on their way from the bucket; then waiting fetches are woken.
     func read(
         from offset: Offset, _ limit: Offset, recordsMax: Int, bytesMax: Int
     ) throws(ShareReadError) -> [LoggedBatch] {
@@ -143,7 +143,10 @@ extension SharePartitionLeader {
             return try replica.log.batches(from: offset, limit: limit, recordsMax: recordsMax, bytesMax: bytesMax, .memoryOnly)
         } catch {
             if case .storage(.file(let error)) = error, error.kind == .wouldBlock { throw .needsDisk(offset) }
-            throw .failed(PartitionError(error).code)
+            guard case .storage(.inBucket) = error else { throw .failed(PartitionError(error).code) }
+            watchGrowth()
+            if replica.log.isAtHand(offset) { throw .needsDisk(offset) }
+            return []
         }
     }
 

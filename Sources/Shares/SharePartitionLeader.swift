@@ -162,10 +162,8 @@ final class SharePartitionLeader {
         case .latest: finish(replica.highWatermark)
         case .age(let age):
             let time = Timestamp(milliseconds: context.node.wallClock.milliseconds - age.wholeMilliseconds)
-            let (replica, limit) = (replica, replica.highWatermark)
-            runOnPool {
-                Result { () throws(StorageError) in try replica.log.firstOffset(atOrAfter: time, limit: limit, .mayBlock)?.offset }
-            } then: { found in
+            let limit = replica.highWatermark
+            context.findOffset(at: time, in: replica, limit: limit, while: { !self.isClosed }) { found in
                 switch found {
                 case .success(let offset): finish(offset ?? limit)
                 case .failure: self.fail(.kafkaStorageError)

@@ -21,4 +21,6 @@ extension DescribeConfigsRequest {
     package static let eventsType: Int8 = 126
     /// Where the records of a topic have a text.
     package static let searchType: Int8 = 127
+    /// Lists and descriptions in the bucket, for restores.
+    package static let bucketType: Int8 = 110
 }

@@ -10,6 +10,7 @@ import Environment
 import Log
 import Metadata
 import Reactor
+import S3
 import Synchronization
 
 enum BrokerCommand {
@@ -53,7 +54,10 @@ enum BrokerCommand {
             }
             let progress = RecoveryProgress()
             admin = try AdminServer.start(node, real.environment, progress, logger: logger)
-            let broker = try Broker.start(real.environment, node, logger: logger, progress: progress, onHalt: halt) { failure in
+            let bucket: any Bucket =
+                node.hasBucket ? S3Bucket(node, variables: Process.variables, real.environment.clock, logger) : NoBucket()
+            let broker = try Broker.start(real.environment, node, logger: logger, progress: progress, bucket: bucket, onHalt: halt)
+            { failure in
                 guard let failure else { return nodeServes(reports, logger) }
                 if case .stopped = failure { return }
                 logger.error("broker", "cannot start", [("reason", "\(failure)")])

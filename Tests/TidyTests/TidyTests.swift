@@ -17,7 +17,7 @@ import Testing
         "Synchronization": [
             "Authorization", "Basics", "Bytes", "Environment", "Security", "Log", "Quotas", "Replication", "Reactor", "Groups",
             "Metadata", "Replicas",
-            "Serving", "Delays", "Administration",
+            "Serving", "Delays", "Tiering", "S3", "Administration",
             "Broker", "Monitoring", "Http", "Console", "Admin",
             "Client", "Records", "Channel", "Commands", "martlet", "MartletClient", "Shares", "Listeners", "Amqp", "Operations",
         ],

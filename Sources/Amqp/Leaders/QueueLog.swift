@@ -118,6 +118,7 @@ final class QueueLog {
         switch result {
         case .success(let chunk): _ = keep(chunk)
         case .failure(LogReadError.offsetOutOfRange): delay = .milliseconds(10)
+        case .failure(LogReadError.storage(.inBucket)), .failure(StorageError.inBucket): delay = LoopContext.bucketDelay
         case .failure(let error):
             delay = .seconds(5)
             host.logger.warning(

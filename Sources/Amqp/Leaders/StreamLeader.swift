@@ -50,7 +50,7 @@ final class StreamLeader: QueueLeader {
         case .cancel(let id): readers.removeAll { $0.taker.guest === guest && $0.taker.terms.id == id }
         case .limit(let id, let prefetch): taker(id)?.terms.prefetch = prefetch
         case .ask(let number, .consume(let terms)):
-            find(terms.start) { [self] start in
+            find(terms.start, for: guest) { [self] start in
                 guard guest.isAttached else { return }
                 let hasRoom = readers.count < QueueLeaders.consumersMax
                 if hasRoom { readers.append((Taker(guest, terms), start)) }
@@ -62,7 +62,7 @@ final class StreamLeader: QueueLeader {
         }
     }
 
-    private func find(_ start: StreamStart, then: @escaping (Int64) -> Void) {
+    private func find(_ start: StreamStart, for guest: Guest, then: @escaping (Int64) -> Void) {
         // A new leader may not know yet how much is committed.
         let end = max(log.end, log.start, log.replica.leader?.epochStart.rawValue ?? 0)
         let (records, limit) = (log.replica.log, Offset(end))
@@ -74,11 +74,11 @@ final class StreamLeader: QueueLeader {
                 (try? records.batches(from: Offset(end - 1), limit: limit, recordsMax: 1, bytesMax: 1, .mayBlock))?.first?.header
                     .baseOffset
             } then: {
-                then($0?.rawValue ?? end)
+                then($0?.rawValue ?? (records.isAtHand(Offset(end - 1)) ? end : end - 1))
             }
         case .time(let time):
-            host.context.runOnPool({ try? records.firstOffset(atOrAfter: time, limit: limit, .mayBlock)?.offset }) {
-                then($0?.rawValue ?? end)
+            host.context.findOffset(at: time, in: log.replica, limit: limit, while: { !self.hasEnded && guest.isAttached }) {
+                then((try? $0.get())?.rawValue ?? end)
             }
         }
     }

@@ -93,6 +93,11 @@ int martlet_hmac(int bits, const void *key, size_t key_size, const void *bytes, 
 int martlet_derive(
     int bits, const void *password, size_t password_size, const void *salt, size_t salt_size, int iterations, uint8_t *digest);
 
+/// MD5 of bytes that come in parts. `martlet_md5_end` writes 16 bytes, and frees the state.
+void *martlet_md5_begin(void);
+void martlet_md5_add(void *state, const void *bytes, size_t count);
+void martlet_md5_end(void *state, uint8_t *digest);
+
 // MARK: Signatures
 
 /// Whether `signature` is that of `bytes` by the private half of `key`, a public key in DER (SubjectPublicKeyInfo). `bits` is 256, 384 or

@@ -27,6 +27,8 @@ package enum ConfigResource: Hashable, Sendable {
     case subscription(String)
     /// A request of the management API of AMQP, by its method and target.
     case amqp(String)
+    /// A list or a description in the bucket, from any Martlet broker.
+    case bucket(String)
 
     var type: Int8 {
         switch self {
@@ -41,13 +43,14 @@ package enum ConfigResource: Hashable, Sendable {
         case .rejections: DescribeConfigsRequest.rejectionsType
         case .subscription: 16
         case .amqp: DescribeConfigsRequest.amqpType
+        case .bucket: DescribeConfigsRequest.bucketType
         }
     }
 
     package var name: String {
         switch self {
         case .topic(let name), .group(let name), .shareRecords(let name, _), .clientMetrics(let name, _), .subscription(let name),
-            .amqp(let name):
+            .amqp(let name), .bucket(let name):
             name
         case .broker(let id): id.map { "\($0)" } ?? ""
         case .metrics(let id), .connections(let id), .events(let id), .rejections(let id): "\(id)"
@@ -65,6 +68,7 @@ package enum ConfigResource: Hashable, Sendable {
             "broker \(id)"
         case .subscription(let name): "subscription '\(name)'"
         case .amqp: "the definitions of AMQP"
+        case .bucket: "the bucket"
         }
     }
 
@@ -74,7 +78,7 @@ package enum ConfigResource: Hashable, Sendable {
         case .broker(let id?), .metrics(let id), .shareRecords(_, let id), .clientMetrics(_, let id), .connections(let id),
             .events(let id), .rejections(let id):
             .node(id)
-        case .topic, .group, .broker, .subscription, .amqp: .any
+        case .topic, .group, .broker, .subscription, .amqp, .bucket: .any
         }
     }
 }

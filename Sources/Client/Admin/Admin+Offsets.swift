@@ -8,6 +8,8 @@ import WireProtocol
 /// A position in a partition.
 package enum OffsetSpec: Hashable, Sendable {
     case start
+    /// The first record on the leader's disk. Older ones are in the bucket (KIP-405).
+    case localStart
     /// The end of the records that a consumer can read.
     case end
     /// The record with the highest timestamp (KIP-734).
@@ -18,6 +20,7 @@ package enum OffsetSpec: Hashable, Sendable {
     var wireValue: Int64 {
         switch self {
         case .start: -2
+        case .localStart: -4
         case .end: -1
         case .maxTimestamp: -3
         case .time(let timestamp): max(0, timestamp.milliseconds)

@@ -16,14 +16,14 @@ package struct RetentionLoss: Hashable, Sendable {
     package var before: Timestamp?
     /// The topics that lose records.
     package var topics: Set<String> = []
-    /// Partitions whose leaders have not said which records they have.
+    /// Partitions whose leaders have not said which records they have, or how large those in the bucket are.
     var unknownCount = 0
 
     /// The loss in words, behind `deletes`.
     package var text: String {
         guard unknownCount > 0 else { return knownText }
         let unknown =
-            "an unknown number of records in \(unknownCount) partition\(unknownCount == 1 ? "" : "s") that cannot be read now"
+            "an unknown number of records in \(unknownCount) partition\(unknownCount == 1 ? "" : "s") that cannot be measured now"
         return records > 0 ? "\(knownText), and \(unknown)," : unknown
     }
 
@@ -136,11 +136,10 @@ extension WaitingClient {
         // Brokers look for old records every five minutes by default. What will be too old then goes, too.
         let nextCheck = now.milliseconds + 300_000
         let oldest = retention.time.map { Timestamp(milliseconds: max(0, nextCheck - $0)) }
-        let specs: [OffsetSpec] = [.start, .end] + (oldest.map { [.time($0)] } ?? [])
-        let found: [FoundOffset] = try ask { admin, done in
-            let requested = partitions.flatMap { partition in specs.map { (partition, $0) } }
-            admin.listOffsets(requested, readsCommitted: false, completion: done)
-        }
+        var found = try offsets([.start, .end], of: partitions)
+        // A search by time waits for the bucket, and old brokers know no local start. Neither may stop the change.
+        let others: [OffsetSpec] = (oldest.map { [.time($0)] } ?? []) + (retention.bytes == nil ? [] : [.localStart])
+        for spec in others { found += (try? offsets([spec], of: partitions, timeout: .seconds(10))) ?? [] }
         let sizes: [ReplicaSize] =
             retention.bytes == nil
             ? []
@@ -156,14 +155,28 @@ extension WaitingClient {
             }
             guard end > start else { continue }
             loss.all += end - start
+            let firstKept = oldest.map { offset(.time($0)) } ?? start
+            // The size is that on the disk, and says nothing of the records in the bucket.
+            guard let firstKept, offset(.localStart) ?? start <= start else {
+                loss.unknownCount += 1
+                continue
+            }
             // No offset: all records are older.
-            let old = oldest.flatMap { offset(.time($0)) }.map { $0 < 0 ? end - start : $0 - start } ?? 0
+            let old = (firstKept < 0 ? end : firstKept) - start
             if old > 0 { loss.before = oldest }
             let lost = max(old, retention.excess(of: bytes[partition] ?? 0, count: end - start))
             loss.records += lost
             if lost > 0 { loss.topics.insert(partition.topic) }
         }
         return loss
+    }
+
+    private func offsets(
+        _ specs: [OffsetSpec], of partitions: [TopicPartition], timeout: Duration? = nil
+    ) throws(ClientError) -> [FoundOffset] {
+        let requested = partitions.flatMap { partition in specs.map { (partition, $0) } }
+        guard let timeout else { return try ask { $0.listOffsets(requested, readsCommitted: false, completion: $1) } }
+        return try call { Admin($0, timeout: timeout).listOffsets(requested, readsCommitted: false, completion: $1) }.get()
     }
 }
 

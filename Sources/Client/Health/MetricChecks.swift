@@ -52,6 +52,23 @@ private struct MetricCheck: Sendable {
             remedy: "their topic has no leader, too few replicas in sync, or is a full queue: the log of the broker names it",
             applies: { $0 >= 60 }),
         MetricCheck(
+            metric: "martlet_bucket_problem_seconds", severity: .warning, kind: "bucket",
+            text: "has a problem with the bucket: {cause}", remedy: "{remedy}",
+            // A request that fails once is repeated.
+            applies: { $0 >= 3 }),
+        MetricCheck(
+            metric: "martlet_bucket_missing_records", severity: .degraded, kind: "missing-objects",
+            text: "finds {value} record{s} of topic {topic} neither on its disk nor in the bucket",
+            remedy: "its log names the offsets: put their objects back, or give them up by martlet topic delete-records"),
+        MetricCheck(
+            metric: "martlet_bucket_lateness_seconds", severity: .warning, kind: "late-uploads",
+            text: "is {time} late with the uploads of topic {topic}: a restore would miss more, and the disk fills",
+            remedy: "see its problems with the bucket, remote.log.manager.copy.max.bytes.per.second, and its log",
+            applies: { $0 >= 300 }),
+        MetricCheck(
+            metric: "martlet_bucket_unknown_topics", severity: .warning, kind: "unknown-objects", subject: "the bucket",
+            text: "has {value} topic{s} that the cluster does not know", remedy: "`martlet topic restore` lists them"),
+        MetricCheck(
             metric: ClusterProblem.standstillMetric, severity: .warning, kind: ClusterProblem.standstill, subject: "group {group}",
             text: "has committed nothing of topic {topic} for {time}, though records wait",
             remedy: "see `martlet group explain {group}`",
@@ -83,7 +100,7 @@ private struct MetricCheck: Sendable {
         text = text.replacing("{time}", with: TimeExpression.text(.seconds(metric.value)))
         // Last, since names may contain anything.
         for (label, value) in metric.labels.sorted(by: { $0.key < $1.key }) {
-            text = text.replacing("{\(label)}", with: isCommand ? value.shellWord : value)
+            text = text.replacing("{\(label)}", with: isCommand && label != "remedy" ? value.shellWord : value)
         }
         return text
     }

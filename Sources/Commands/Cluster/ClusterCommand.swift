@@ -10,7 +10,7 @@ package enum ClusterCommand {
         subcommands: [
             ClusterHealth.status, ClusterHealth.health, ClusterNodes.spec, quorum, metricsSpec, ClusterReassign.spec,
             ClusterElect.spec, ClusterDrain.drain, ClusterDrain.decommission, SettingsOwner.cluster.settings,
-            SettingsOwner.cluster.set, SettingsOwner.cluster.unset,
+            SettingsOwner.cluster.set, SettingsOwner.cluster.unset, ClusterRestore.spec,
         ])
 
     private static let metricsSpec = CommandSpec(

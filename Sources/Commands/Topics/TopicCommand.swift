@@ -11,7 +11,7 @@ package enum TopicCommand {
         subcommands: [
             create, TopicListing.list, TopicListing.describe, SettingsOwner.topic.settings, SettingsOwner.topic.set,
             SettingsOwner.topic.unset, delete, TopicOffsets.spec, TopicDeleteRecords.spec, addPartitions,
-            TopicGrep.spec, TopicExport.export, TopicExport.restore,
+            TopicGrep.spec, TopicExport.export, TopicExport.restore, TopicRestore.spec,
         ])
 
     private static let create = CommandSpec(

@@ -4,6 +4,7 @@
 import Basics
 import Bytes
 import Client
+import Configuration
 import Environment
 import Reactor
 import WireProtocol
@@ -50,7 +51,9 @@ enum TopicExport {
             admin.client.topic(name, deadline: admin.deadline, completion: done)
         }
         let settings: [ConfigEntry] = try session.admin { $0.describeConfigs(.topic(name), completion: $1) }
-        let own = settings.filter { $0.sourceName == "topic" }.map { ($0.name, Json.optional($0.value)) }
+        let own = settings.filter { $0.sourceName == "topic" && !TieringConfiguration.isState($0.name) }.map {
+            ($0.name, Json.optional($0.value))
+        }
         let head = Json.object([
             ("exported", .string(name)), ("partitions", .int(topic.partitions.count)), ("settings", .object(own)),
         ])

@@ -69,6 +69,7 @@ package struct NodeConfiguration: Sendable {
             }
         }
         problems += checkHttpListeners() + [checkAmqpListeners()].compactMap(\.self)
+        problems += checkBucket(acceptsUnbuilt)
         if !problems.contains(where: { $0.key.hasPrefix("group.") }), let problem = problem(withTimesOf: [:]) {
             problems.append(problem)
         }
@@ -178,7 +179,7 @@ package struct NodeConfiguration: Sendable {
 
     /// Prefixes of unsupported keys with a variable part.
     static let unbuiltFamilies = ["listener.name.", "sasl.", "ssl."]
-    /// Prefixes of the keys of remote storage plug-ins, which another key enables.
+    /// Prefixes of the keys of plug-ins for remote storage.
     static let tuningFamilies = ["remote.log.", "rlmm.config.", "rsm.config."]
 
     // MARK: Values

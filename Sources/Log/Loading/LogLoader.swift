@@ -77,11 +77,40 @@ package struct LogLoader {
     }
 
     /// Loads the log. An empty partition directory becomes an empty log that starts at `startOffset`. `highWatermark` is that of the
-    /// checkpoint; nil if it is not known.
+    /// checkpoint; nil if it is not known. `mayBeInBucket`: the bucket may have records of the log, also if the directory is empty.
     package mutating func load(
-        startOffset checkpointedStart: Offset = .zero, highWatermark: Offset? = nil
+        startOffset: Offset = .zero, highWatermark: Offset? = nil, mayBeInBucket: Bool = false
     ) throws(StorageError) -> PartitionLog {
         var files = try segmentFiles()
+        if files.reachesBucket { try removeLocalCopies(&files) }
+        if mayBeInBucket, files.logs.isEmpty {
+            try BucketFiles.markUnseen(directory, fileSystem)
+            files.isUnseen = true
+        }
+        let log = try load(files, startOffset, highWatermark)
+        log.readers.withLock { $0.published.reachesBucket = files.reachesBucket }
+        log.lacksBucket.store(files.isUnseen && log.startOffset == log.endOffset, ordering: .relaxed)
+        return log
+    }
+
+    /// Finishes a removal of segments that the bucket has, or undoes a restart that has not come as far as its segment.
+    private mutating func removeLocalCopies(_ files: inout Found) throws(StorageError) {
+        guard !files.logs.isEmpty else {
+            files.reachesBucket = false
+            return try remove(BucketFiles.localStartName)
+        }
+        let start = try BucketFiles.localStart(in: directory, fileSystem)
+        guard files.logs.contains(start) else { return }
+        for base in files.logs where base < start {
+            for kind in SegmentFileKind.allCases { try remove(SegmentFiles.name(base, kind)) }
+        }
+        files.logs.removeAll { $0 < start }
+    }
+
+    private mutating func load(_ found: Found, _ checkpointedStart: Offset, _ highWatermark: Offset?) throws(StorageError)
+        -> PartitionLog
+    {
+        var files = found
         // Only committed records are deleted, so the log start offset is never above the high watermark.
         let isImpossible = highWatermark.map { checkpointedStart > max($0, recoveryPoint) } ?? false
         var startOffset = isImpossible && files.logs.isEmpty ? .zero : checkpointedStart
@@ -123,7 +152,7 @@ package struct LogLoader {
             tail = LogTail(at: startOffset)
         }
         if segments.isEmpty { segments.append(try createSegment(at: startOffset)) }
-        let start = max(startOffset, segments[0].base)
+        let start = files.reachesBucket ? startOffset : max(startOffset, segments[0].base)
         let (epochs, areWritten) = try loadEpochs(start: start, end: tail.endOffset)
         let log = PartitionLog(
             partition: partition, directory: directory, fileSystem: fileSystem, configuration: configuration,
@@ -155,6 +184,8 @@ package struct LogLoader {
         var indexed: Set<Offset> = []
         /// Segments that have a .txnindex file.
         var withAborted: Set<Offset> = []
+        /// Which of `BucketFiles` it has.
+        var (reachesBucket, isUnseen) = (false, false)
     }
 
     /// Lists the partition directory as it is after interrupted replacements of segments were finished.
@@ -173,6 +204,8 @@ package struct LogLoader {
             if entry.name.hasSuffix(SegmentFiles.deletedSuffix) || entry.name.hasSuffix(CheckpointFile.temporarySuffix) {
                 try fileSystem.storage.remove(directory + "/" + entry.name)
             }
+            if entry.name == BucketFiles.localStartName { found.reachesBucket = true }
+            if entry.name == BucketFiles.unseenName { found.isUnseen = true }
             guard let file = SegmentFiles.parse(entry.name) else { continue }
             kinds[file.base, default: []].insert(file.kind)
             if file.kind == .producerSnapshot { found.snapshots.append(file.base) }

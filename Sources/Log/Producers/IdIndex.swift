@@ -78,7 +78,7 @@ package struct IdIndex: Sendable {
         let oldest = Timestamp(milliseconds: now.milliseconds - window)
         ids.forget(through: oldest)
         if end == nil { end = try firstOffset(in: log, after: oldest, now) }
-        var next = max(end ?? .zero, log.startOffset)
+        var next = max(end ?? .zero, log.localStartOffset)
         while next < log.endOffset {
             let limit = if let arrival { arrival } else { min(now, try log.lastChange(at: next)) }
             let batches = try IdIndex.read(log, &next)
@@ -116,7 +116,7 @@ package struct IdIndex: Sendable {
 
     /// Goes back from the end of the log until the ids are too old, or too many.
     private func firstOffset(in log: PartitionLog, after start: Timestamp, _ now: Timestamp) throws(StorageError) -> Offset {
-        let lowest = max(log.startOffset, log.endOffset + -IdIndex.depthMax)
+        let lowest = max(log.localStartOffset, log.endOffset + -IdIndex.depthMax)
         var (first, firstWithIds, count, oldest) = (log.endOffset, log.endOffset, 0, start)
         while first > lowest, count < IdIndex.countMax, firstWithIds - first < IdIndex.gapMax,
             case let limit = min(now, try log.lastChange(at: first + -1)), limit > oldest
@@ -150,7 +150,7 @@ package struct IdIndex: Sendable {
         } catch {
             if case .storage(let error) = error, case .file = error { throw error }
             if case .storage(.closed) = error { throw .closed }
-            next = max(next + 1, log.startOffset)
+            next = max(next + 1, log.localStartOffset)
             return []
         }
         next = found.last?.header.nextOffset ?? log.endOffset

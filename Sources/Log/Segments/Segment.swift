@@ -91,8 +91,6 @@ package final class Segment: Sendable {
 
     // MARK: Files
 
-    var isLocal: Bool { localFiles != nil }
-
     /// For all that writes.
     private var fileSystem: any FileSystem {
         guard let localFiles else { preconditionFailure("only local segments are written") }

@@ -1,7 +1,6 @@
 // Where the files of a log's segments lie. A `Segment` reads through its store alone; only a local store is written to.
 //
-// All functions may block. An event loop reads only from files that are open and say that the range is in memory, and leaves all else to the
-// pool: a store that is far away needs no other way for a fetch.
+// All functions may block, so a store must be as quick as a disk. What is in a bucket becomes a local file first (`LogPiece`).
 
 package import Basics
 package import Bytes

@@ -8,6 +8,7 @@ import Configuration
 import Environment
 import Log
 import Metadata
+import Peers
 import Records
 import Replication
 import WireProtocol
@@ -21,6 +22,7 @@ extension ReplicaFetcher {
             truncate(id, entry, to: (LeaderEpoch(data.divergingEpoch.epoch), Offset(data.divergingEpoch.endOffset)))
         case .none: append(data, of: id, entry, requested)
         case .offsetOutOfRange: restartFromLeader(id, entry)
+        case .offsetMovedToTieredStorage: restartBehindBucket(id, entry)
         case .topicAuthorizationFailed:
             service.node.logger.warning(
                 "replica", "the leader refuses this node: \(missingRightAdvice)",
@@ -40,6 +42,10 @@ extension ReplicaFetcher {
             return backOff(id, entry.epoch)
         }
         followed[id]?.leaderHighWatermark = Offset(data.highWatermark)
+        if entry.replica.log.isUnseen {
+            entry.replica.log.markSeen()
+            service.node.environment.pool.run { [log = entry.replica.log] in log.removeUnseenMark() }
+        }
         if entry.isThrottled {
             service.quotas.follower.record(batches.reduce(0) { $0 + $1.header.byteCount }, at: loop.now)
         }
@@ -187,9 +193,9 @@ extension ReplicaFetcher {
     /// Handles OFFSET_OUT_OF_RANGE: the leader has deleted the next records or, after an unclean election, never had them.
     private func restartFromLeader(_ id: TopicIdPartition, _ entry: FollowedPartition) {
         followed[id]?.isLogChanging = true
-        requestOffset(id, entry, timestamp: ReplicaFetcher.latest) { end in
+        requestOffset(id, entry, .end) { end, _ in
             if end < entry.replica.log.endOffset { return self.truncate(id, entry) { _ in end } }
-            self.requestOffset(id, entry, timestamp: ReplicaFetcher.earliest) { start in
+            self.requestOffset(id, entry, .start) { start, _ in
                 guard start > entry.replica.log.endOffset else {
                     self.followed[id]?.isLogChanging = false
                     return self.backOff(id, entry.epoch)
@@ -206,12 +212,36 @@ extension ReplicaFetcher {
         }
     }
 
-    private static let latest: Int64 = -1
-    private static let earliest: Int64 = -2
+    /// Handles OFFSET_MOVED_TO_TIERED_STORAGE. The leader has all that the log needs to begin behind the bucket's records, so this works
+    /// while the bucket is away.
+    private func restartBehindBucket(_ id: TopicIdPartition, _ entry: FollowedPartition) {
+        followed[id]?.isLogChanging = true
+        let skipsUploaded = service.setting("follower.fetch.last.tiered.offset.enable").map(isTrue) ?? false
+        requestOffset(id, entry, skipsUploaded ? .lastBeginning : .firstBeginning) { _, bytes in
+            guard let beginning = try? LogBeginning(decoding: bytes), beginning.offset > entry.replica.log.endOffset else {
+                return self.giveUpRequest(id, entry)
+            }
+            entry.replica.restart(
+                at: beginning, in: entry.epoch, pool: self.service.node.environment.pool, on: self.loop,
+                checkpoint: self.checkpoint(entry),
+                completion: self.logChangeCompletion(for: id, entry) { fetcher, end in
+                    fetcher.service.node.logger.info(
+                        "replica", "restarted the log behind the records in the bucket",
+                        [("partition", "\(entry.replica.id)"), ("leader", "\(fetcher.leader)"), ("at", "\(end)")])
+                })
+        }
+    }
+
+    private func giveUpRequest(_ id: TopicIdPartition, _ entry: FollowedPartition) {
+        followed[id]?.isLogChanging = false
+        backOff(id, entry.epoch)
+        startRound()
+    }
 
     /// Requests an offset from the leader. After an error the partition waits for `replica.fetch.backoff.ms`.
     private func requestOffset(
-        _ id: TopicIdPartition, _ entry: FollowedPartition, timestamp: Int64, _ then: @escaping (Offset) -> Void
+        _ id: TopicIdPartition, _ entry: FollowedPartition, _ edge: LogEdge,
+        _ then: @escaping (Offset, _ beginning: ByteSlice) -> Void
     ) {
         let request = ListOffsetsRequest {
             $0.replicaId = service.node.nodeId.rawValue
@@ -222,7 +252,7 @@ extension ReplicaFetcher {
                         ListOffsetsRequest.ListOffsetsPartition {
                             $0.partitionIndex = id.partition
                             $0.currentLeaderEpoch = entry.epoch.rawValue
-                            $0.timestamp = timestamp
+                            $0.timestamp = edge.rawValue
                         }
                     ]
                 }
@@ -231,12 +261,8 @@ extension ReplicaFetcher {
         channel?.send(request, timeout: settings.timeout) { [weak self] result in
             guard let self, self.current(id, entry.epoch) != nil else { return }
             let data = (try? result.get())?.topics.first?.partitions.first
-            guard let data, !data.errorCode.isError, data.offset >= 0 else {
-                self.followed[id]?.isLogChanging = false
-                self.backOff(id, entry.epoch)
-                return self.startRound()
-            }
-            then(Offset(data.offset))
+            guard let data, !data.errorCode.isError, data.offset >= 0 else { return self.giveUpRequest(id, entry) }
+            then(Offset(data.offset), data.beginning)
         }
     }
 }

@@ -45,6 +45,14 @@ extension SharePartitionLeader {
             log: replica.log, range: Offset(next)..<limit, countMax: min(count, TraitReader.countMax),
             isCommittedOnly: group.settings.isCommittedOnly, ttl: ttl)
         runOnPool(reader.read) { [self] found in
+            if case .failure(.log(.storage(.inBucket))) = found {
+                _ = loop.schedule(at: loop.now + LoopContext.bucketDelay) { [self] in
+                    isReadingTraits = false
+                    update()
+                    group.serveParked()
+                }
+                return
+            }
             (isReadingTraits, hasReadTraits) = (false, true)
             switch found {
             case .success(let found): if ttl == queue.ttl { add(found, from: next) }

@@ -29,6 +29,9 @@ package final class ShareStateCoordinators {
         }
     }
 
+    /// The states that each coordinator of this loop has.
+    package var states: [[SharePartitionKey: StoredShareState]] { driver.cores.map(\.states) }
+
     private func prune(_ log: PartitionLog, below offset: Offset) {
         let logger = context.logger
         context.node.environment.pool.run {

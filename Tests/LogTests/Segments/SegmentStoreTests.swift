@@ -41,10 +41,5 @@ private struct OtherStore: SegmentStore {
         #expect(try position > 0 && moved.scanStart(for: Offset(5)) == position)
         #expect(try largest.milliseconds == 1008 && moved.largestTimestamp() == largest)
         #expect(try moved.abortedTransactions().isEmpty && moved.lastChange().milliseconds == 77)
-
-        var view = log.view
-        #expect(view.localStartOffset == .zero)
-        view.segments[0] = moved
-        #expect(view.startOffset == .zero && view.localStartOffset == Offset(9))
     }
 }

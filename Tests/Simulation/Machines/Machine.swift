@@ -24,6 +24,7 @@ final class Machine {
     private(set) var hasHalted = false
     /// How an empty disk is formatted before the process starts; nil leaves it to the process.
     var formation: FormatOptions?
+    var bucket: VirtualBucket?
     /// A folder is not formatted yet, and others are.
     private var hasNewFolder = false
     /// How far its wall clock is off, in milliseconds.
@@ -86,7 +87,9 @@ final class Machine {
             let values = (given + amqp + settings).map { ConfiguredValue(key: $0.0, value: $0.1, origin: .flag) }
             let configuration = try NodeConfiguration(values)
             try format(environment, configuration)
-            broker = try Broker.start(environment, configuration, logger: logger, onHalt: halt) { failure in
+            broker = try Broker.start(
+                environment, configuration, logger: logger, bucket: bucket?.link(from: self) ?? NoBucket(), onHalt: halt
+            ) { failure in
                 if case .stopped? = failure { return }
                 if let failure { self.fail("\(failure)") } else { self.hasStarted = life === self.life }
             }

@@ -1,7 +1,11 @@
 // ListOffsets: the offsets of timestamps, and of special values such as the earliest and latest offset. `OffsetSearch` finds them.
 
+import Access
+import Authorization
 import Basics
+import Environment
 import Operations
+import Peers
 import Replicas
 import WireProtocol
 
@@ -12,6 +16,8 @@ enum ListOffsetsHandler {
     /// Replica id of clients that accept the log of any replica, not only of the leader.
     private static let anyReplica: Int32 = -2
 
+    private static let timeoutKey = "remote.list.offsets.request.timeout.ms"
+
     static func handle(_ request: ListOffsetsRequest, _ call: Call) {
         let (context, ofAnyReplica) = (call.shard.context, request.replicaId == anyReplica)
         let isReplica = request.replicaId >= 0 || ofAnyReplica
@@ -21,13 +27,15 @@ enum ListOffsetsHandler {
             let view = context.view.topic(topic.name)
             for partition in topic.partitions {
                 let isRepeated = repeated.contains(TopicPartition(topic.name, partition.partitionIndex))
-                let target = isRepeated ? nil : target(partition.timestamp, ofAnyReplica ? .max : call.version)
+                var target = isRepeated ? nil : target(partition.timestamp, ofAnyReplica ? .max : call.version)
+                if case .beginning = target, !(call.access?.allows(.clusterAction, .cluster) ?? true) { target = nil }
                 let epoch = ofAnyReplica ? nil : LeaderEpoch(partition.currentLeaderEpoch)
                 // What cannot be searched has the errors of the partition first.
-                search.add(target ?? .remote, in: partition.partitionIndex, of: view, epoch: epoch, context)
+                search.add(target ?? .nothing, in: partition.partitionIndex, of: view, epoch: epoch, context)
             }
         }
-        search.run(for: call) { results in
+        let timeout = request.timeoutMs > 0 ? Int(request.timeoutMs) : context.replicas.dynamicInt(timeoutKey)
+        search.run(for: call, on: call.loop, until: call.loop.now + .milliseconds(Int64(timeout))) { results in
             var results = results[...]
             let topics = request.topics.map { topic in
                 ListOffsetsResponse.ListOffsetsTopicResponse {
@@ -53,8 +61,10 @@ enum ListOffsetsHandler {
         case (-2, _): .start
         case (-3, 7...): .greatestTime
         case (-4, 8...): .localStart
-        // The last offset in remote storage (KIP-1005), and the first one that waits to be copied there (KIP-1023).
-        case (-5, 9...), (-6, 11...): .remote
+        case (-5, 9...): .lastUploaded
+        case (-6, 11...): .firstPending
+        case (LogEdge.firstBeginning.rawValue, 9...): .beginning(skipsUploaded: false)
+        case (LogEdge.lastBeginning.rawValue, 9...): .beginning(skipsUploaded: true)
         default: nil
         }
     }
@@ -71,6 +81,7 @@ enum ListOffsetsHandler {
             case .success(let found):
                 if let version, target(requested.timestamp, version) == nil { $0.errorCode = .unsupportedVersion }
                 ($0.timestamp, $0.offset, $0.leaderEpoch) = (found.time.milliseconds, found.offset.rawValue, found.epoch.rawValue)
+                $0.beginning = found.beginning
             }
         }
     }

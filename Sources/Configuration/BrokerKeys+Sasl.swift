@@ -1,38 +1,4 @@
-// Broker keys that tune remote storage, which Martlet does not support, and the less frequent keys of SASL. `BrokerKeys+Security`
-// has the others. The columns are described in `KeyTable`.
-
-let remoteStorageKeys = """
-    # Remote storage; remote.log.storage.system.enable switches it on
-    remote.log.storage.manager.class.name | ~string | | | r | later | The class that stores segments.
-    remote.log.storage.manager.class.path | ~string | | | r | later | Where the class for remote storage is found.
-    remote.log.storage.manager.impl.prefix | string | rsm.config. | | r | later | How the keys of the class for remote storage begin.
-    remote.log.metadata.manager.class.name | string | org.apache.kafka.server.log.remote.metadata.storage.TopicBasedRemoteLogMetadataManager | | r | later | The class that keeps the list of remote segments.
-    remote.log.metadata.manager.class.path | ~string | | | r | later | Where the class for the metadata of remote storage is found.
-    remote.log.metadata.manager.impl.prefix | string | rlmm.config. | | r | later | How the keys of the class for the metadata of remote storage begin.
-    remote.log.metadata.manager.listener.name | ~string | | | r | later | The listener that the class for the metadata of remote storage uses.
-    remote.log.metadata.custom.metadata.max.bytes | int | 128 | 0.. | r | later | The most bytes that a class may add to the entry of a segment.
-    remote.log.index.file.cache.total.size.bytes | long | 1073741824 | 1.. | c | later | Disk space for indexes of remote segments.
-    remote.log.index.file.cache.ttl.ms | long | 900000 | -1.. | r | later | How long an unused index of a remote segment is kept.
-    remote.log.manager.thread.pool.size | int | 2 | 1.. | r | later | The former name of remote.log.manager.follower.thread.pool.size.
-    remote.log.manager.copier.thread.pool.size | int | 10 | 1.. | c | later | Threads that copy segments.
-    remote.log.manager.expiration.thread.pool.size | int | 10 | 1.. | c | later | Threads that delete old remote segments.
-    remote.log.manager.follower.thread.pool.size | int | 2 | 1.. | c | later | Threads that keep followers informed.
-    remote.log.manager.task.interval.ms | long | 30000 | 1.. | r | later | The interval of the search for segments to copy.
-    remote.log.manager.task.retry.backoff.ms | long | 500 | 1.. | r | later | The wait before a failed copy is tried again.
-    remote.log.manager.task.retry.backoff.max.ms | long | 30000 | 1.. | r | later | The longest wait before a failed copy to remote storage is tried again.
-    remote.log.manager.task.retry.jitter | double | 0.2 | 0..0.5 | r | later | The random part of the wait before a failed copy to remote storage is tried again.
-    remote.log.manager.copy.max.bytes.per.second | long | 9223372036854775807 | 1.. | c | later | Bytes a second that are copied to remote storage.
-    remote.log.manager.copy.quota.window.num | int | 11 | 1.. | r | later | Samples of the quota for copies to remote storage.
-    remote.log.manager.copy.quota.window.size.seconds | int | 1 | 1.. | r | later | The length of a sample of the quota for copies to remote storage.
-    remote.log.manager.fetch.max.bytes.per.second | long | 9223372036854775807 | 1.. | c | later | Bytes a second that are read from remote storage.
-    remote.log.manager.fetch.quota.window.num | int | 11 | 1.. | r | later | Samples of the quota for reads from remote storage.
-    remote.log.manager.fetch.quota.window.size.seconds | int | 1 | 1.. | r | later | The length of a sample of the quota for reads from remote storage.
-    remote.log.reader.threads | int | 10 | 1.. | c | later | Threads that read from remote storage.
-    remote.log.reader.max.pending.tasks | int | 100 | 1.. | r | later | Reads from remote storage that may wait for a thread.
-    remote.fetch.max.wait.ms | int | 500 | 1.. | c | later | How long a fetch waits for remote storage.
-    remote.list.offsets.request.timeout.ms | long | 30000 | 1.. | c | later | How long a search for an offset waits for remote storage.
-
-    """
+// The less frequent broker keys of SASL. `BrokerKeys+Security` has the others. The columns are described in `KeyTable`.
 
 let saslKeys = """
     # SASL; a listener whose protocol is SASL_PLAINTEXT or SASL_SSL switches it on

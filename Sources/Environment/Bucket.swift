@@ -1,0 +1,124 @@
+// The interface to a bucket of an object store: whole objects are written, ranges are read, and names are listed in order.
+//
+// A request without a response may have been done, or may be done later.
+
+package import Bytes
+
+/// Any thread may call, and no call blocks.
+package protocol Bucket: Sendable {
+    /// `completion` runs once, on any thread. It must not block.
+    func send(_ request: BucketRequest, completion: @escaping @Sendable (Result<BucketResponse, BucketError>) -> Void)
+}
+
+package enum BucketRequest: Sendable {
+    case put(String, ByteSlice, Condition? = nil)
+    case upload(String, Upload)
+    /// A whole object of at most `BucketResponse.bodyMax` bytes.
+    case get(String)
+    /// Writes a range of an object to the start of a file.
+    case download(String, Range<Int>, to: any File)
+    /// The next thousand names behind `after`. With `byFolders` each name ends at the first slash behind the prefix.
+    case list(prefix: String, after: String = "", byFolders: Bool = false)
+    /// It is no error if there is no such object.
+    case delete(String)
+
+    package enum Condition: Hashable, Sendable {
+        case absent
+        /// The object still has the tag of this response.
+        case unchanged(tag: String)
+    }
+
+    /// A range of a file.
+    package struct Upload: Sendable {
+        package var file: any File
+        package var range: Range<Int>
+        package var bytesPerSecond: Int
+        /// Is asked after the range was read for its digest. If it says no, nothing is sent.
+        package var isUnchanged: @Sendable () -> Bool
+
+        package init(_ file: any File, _ range: Range<Int>, bytesPerSecond: Int, isUnchanged: @escaping @Sendable () -> Bool) {
+            (self.file, self.range, self.bytesPerSecond, self.isUnchanged) = (file, range, bytesPerSecond, isUnchanged)
+        }
+    }
+
+    package enum Operation: String, CaseIterable, Sendable {
+        case write, read, list, delete
+    }
+
+    package var operation: Operation {
+        switch self {
+        case .put, .upload: .write
+        case .get, .download: .read
+        case .list: .list
+        case .delete: .delete
+        }
+    }
+}
+
+package struct BucketResponse: Sendable {
+    package static let bodyMax = 64 << 20
+
+    package var body = ByteSlice.empty
+    /// Changes with the content of the object.
+    package var tag = ""
+    package var listed: [(name: String, size: Int)] = []
+    /// Whether the list goes on behind its last name.
+    package var hasMore = false
+
+    package init() {}
+}
+
+package struct BucketError: Error, Hashable, Sendable, CustomStringConvertible {
+    package enum Kind: String, CaseIterable, Sendable {
+        case notFound, conditionFailed, unconfigured, noBucket, wrongRegion, noCredentials, badCredentials, expiredCredentials
+        case denied, wrongClock, full, busy, frozen, unreachable, untrusted, serverFailure, localFailure, other
+    }
+
+    package var kind: Kind
+    /// What the server or the system has said.
+    package var detail: String
+
+    package init(_ kind: Kind, _ detail: String = "") { (self.kind, self.detail) = (kind, detail) }
+
+    package var description: String { cause + (detail.isEmpty ? "" : " (\(detail))") }
+    package var cause: String { explanation.cause }
+    package var remedy: String { explanation.remedy }
+
+    private var explanation: (cause: String, remedy: String) {
+        let (s3, key) = ("rsm.config.storage.s3.", "give the broker a valid key: it reads its source again within a minute")
+        return switch kind {
+        case .notFound: ("an object is missing", "check that no lifecycle rule or other program deletes in the bucket")
+        case .conditionFailed: ("somebody else has changed an object", "check that no other cluster has the id of this one")
+        case .unconfigured: ("it has no bucket", "set remote.log.storage.system.enable=true and \(s3)bucket.name on every broker")
+        case .noBucket: ("there is no such bucket", "create it, or correct \(s3)bucket.name and \(s3)endpoint.url")
+        case .wrongRegion: ("the bucket is in another region", "correct \(s3)region")
+        case .noCredentials:
+            (
+                "there are no credentials",
+                "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or give the broker a shared file or a web identity"
+            )
+        case .badCredentials: ("the store does not accept the key", key)
+        case .expiredCredentials: ("the key has expired", key)
+        case .denied:
+            ("the store denies access", "allow the key s3:GetObject, s3:PutObject, s3:DeleteObject and s3:ListBucket on the bucket")
+        case .wrongClock: ("the clocks of the store and of this machine differ", "set both clocks by NTP")
+        case .full: ("the store is full", "give the bucket more room, or shorten the retention of topics")
+        case .busy: ("the store asks for fewer requests", "give the store more capacity, or set the quotas of remote.log.manager")
+        case .frozen: ("an object is in an archive", "restore it, and remove the lifecycle rule that has moved it there")
+        case .unreachable: ("the store does not respond", "check that it runs, the network, and \(s3)endpoint.url")
+        case .untrusted: ("the certificate of the store is not trusted", "name its authority in martlet.remote.ca.file")
+        case .serverFailure: ("the store fails", "see its own log; some stores fail in this way when they are full")
+        case .localFailure: ("this machine cannot read or keep the records", "check its disk; the log of the broker has the reason")
+        case .other: ("the store refuses a request", "the log of the broker has its words; check \(s3)endpoint.url")
+        }
+    }
+}
+
+/// The bucket of a node that has none.
+package struct NoBucket: Bucket {
+    package init() {}
+
+    package func send(_ request: BucketRequest, completion: @escaping @Sendable (Result<BucketResponse, BucketError>) -> Void) {
+        completion(.failure(BucketError(.unconfigured)))
+    }
+}

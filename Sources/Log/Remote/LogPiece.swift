@@ -1,0 +1,57 @@
+// A piece of an object in a file of this machine. It is a small segment, so a read of it is a read of a log, and ends in `sendfile`.
+
+package import Basics
+package import Environment
+import Records
+package import Synchronization
+
+/// Any thread may call.
+package final class LogPiece: Sendable {
+    package let offsets: Range<Offset>
+    package let byteCount: Int
+    let segment: Segment
+    let aborted: [AbortedTransaction]
+    /// Whether the last read has reached the end of the piece.
+    package let isPassed = Atomic(false)
+
+    /// Checks the batches in `file`, which are those of the piece with `index` in `object`. Reads all of them, so only for the pool.
+    package init(
+        _ file: any File, index: Int, of object: ObjectList.Object, _ facts: ObjectFacts, path: String, _ fileSystem: any FileSystem
+    ) throws(StorageError) {
+        let end = min(object.usableEnd, index + 1 < facts.pieces.count ? facts.pieces[index + 1].base : object.name.end)
+        let (base, size) = (facts.pieces[index].base, facts.range(of: index, in: object).count)
+        var (tail, positions, times) = (LogTail(at: base), OffsetIndex(), TimeIndex())
+        var scanner = SegmentScanner(file, offset: base, fileSize: size)
+        let configuration = LogConfiguration()
+        while let batch = try scanner.next(), batch.header.baseOffset < end {
+            let admission = tail.advance(batch.header, configuration, mayRoll: false)
+            if let entry = admission.offsetEntry { positions.append(entry) }
+            if let entry = admission.timeEntry { times.append(entry) }
+        }
+        guard scanner.cause == nil, base < end, tail.segmentSize > 0 else {
+            let reason = scanner.cause?.description ?? "the object has other offsets than its name says"
+            throw .corrupt(path: path, position: facts.pieces[index].position + scanner.position, reason: reason)
+        }
+        (offsets, byteCount) = (base..<end, tail.segmentSize)
+        aborted = facts.aborted.filter { $0.lastOffset >= base && $0.firstOffset < end }
+        segment = Segment(
+            active: file, base: base, directory: path, fileSystem: fileSystem, capacity: byteCount, offsets: positions, times: times
+        )
+    }
+
+    /// The piece as a log that has no records below `start`.
+    func view(from start: Offset) -> PartitionLog.Published {
+        PartitionLog.Published(segments: [segment], end: offsets.upperBound, activeSize: byteCount, startOffset: start)
+    }
+}
+
+extension ObjectFacts {
+    /// The index of the piece with `offset`.
+    package func piece(holding offset: Offset) -> Int { pieces.lastIndex { $0.base <= offset } ?? 0 }
+
+    /// The bytes of a piece in its object.
+    package func range(of index: Int, in object: ObjectList.Object) -> Range<Int> {
+        let start = pieces[index].position
+        return start..<max(start + 1, index + 1 < pieces.count ? pieces[index + 1].position : object.size)
+    }
+}

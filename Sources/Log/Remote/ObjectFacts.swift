@@ -1,0 +1,121 @@
+// What readers and restores need of an object besides its batches. It is an object of its own, which is written first.
+//
+//     magic "MRTF" | version int16 (0) | CRC-32C uint32 of all that follows | log start offset int64 | three sections
+//
+//     section:  count int32 | entries
+//     epochs:   epoch int32 | start offset int64                                         from the log start offset to the object's end
+//     pieces:   position int64 | first offset int64 | greatest timestamp int64
+//     aborted:  entries as in a .txnindex file                  all transactions with records in the object, wherever their markers are
+
+package import Basics
+package import Bytes
+
+package struct ObjectFacts: Hashable, Sendable {
+    /// Whole batches that are read from the bucket at once. A piece ends where the next one begins.
+    package struct Piece: Hashable, Sendable {
+        package var position: Int
+        package var base: Offset
+        package var maxTimestamp: Timestamp
+    }
+
+    private static let magic: UInt32 = 0x4d52_5446
+
+    package var logStart: Offset
+    package var epochs: LeaderEpochs
+    /// Never empty. The first one has position 0; positions and offsets rise.
+    package internal(set) var pieces: [Piece] = []
+    var aborted: [AbortedTransaction] = []
+
+    init(logStart: Offset, epochs: LeaderEpochs) { (self.logStart, self.epochs) = (logStart, epochs) }
+
+    package var encoded: ByteSlice {
+        var body = ByteWriter(capacity: 256)
+        body.writeInteger(logStart.rawValue)
+        epochs.write(to: &body)
+        body.writeInteger(Int32(clamping: pieces.count))
+        for piece in pieces {
+            for number in [Int64(piece.position), piece.base.rawValue, piece.maxTimestamp.milliseconds] {
+                body.writeInteger(number)
+            }
+        }
+        body.writeInteger(Int32(clamping: aborted.count))
+        body.write(TransactionIndex.encode(aborted))
+        let content = body.finishSlice()
+        var writer = ByteWriter(capacity: 10 + content.count)
+        writer.writeInteger(ObjectFacts.magic)
+        writer.writeInteger(Int16(0))
+        writer.writeInteger(content.crc32c())
+        writer.write(content)
+        return writer.finishSlice()
+    }
+
+    package init(decoding bytes: ByteSlice) throws(DecodeError) {
+        var reader = ByteReader(bytes)
+        guard try reader.readInteger(UInt32.self, "magic") == ObjectFacts.magic else {
+            throw reader.failure(.invalidValue("magic"), "magic")
+        }
+        let version = try reader.readInteger(Int16.self, "version")
+        guard version == 0 else { throw reader.failure(.unsupportedVersion(version), "version") }
+        guard try reader.readInteger(UInt32.self, "crc") == bytes.dropFirst(10).crc32c() else {
+            throw reader.failure(.invalidValue("checksum"), "crc")
+        }
+        logStart = try reader.readOffset()
+        epochs = try LeaderEpochs(from: &reader)
+        for _ in 0..<(try reader.readCount(of: 24)) {
+            let (position, base) = (Int(try reader.readOffset().rawValue), try reader.readOffset())
+            let time = Timestamp(milliseconds: try reader.readInteger(Int64.self, "timestamp"))
+            guard pieces.last.map({ $0.position < position && $0.base < base }) ?? (position == 0) else {
+                throw reader.failure(.invalidValue("order"), "pieces")
+            }
+            pieces.append(Piece(position: position, base: base, maxTimestamp: time))
+        }
+        guard !pieces.isEmpty else { throw reader.failure(.invalidValue("none"), "pieces") }
+        let size = try reader.readCount(of: TransactionIndex.entrySize) * TransactionIndex.entrySize
+        aborted = try TransactionIndex.decode(try reader.readSlice(size, "aborted"))
+    }
+
+    /// About the bytes that it takes in memory.
+    package var byteCount: Int { 200 + 16 * epochs.entries.count + 24 * pieces.count + 32 * aborted.count }
+}
+
+extension ByteReader {
+    mutating func readOffset() throws(DecodeError) -> Offset {
+        let offset = Offset(try readInteger(Int64.self, "offset"))
+        guard SegmentFiles.bases.contains(offset) else { throw failure(.invalidValue("offset"), "offset") }
+        return offset
+    }
+
+    /// Reads how many entries of `size` bytes follow.
+    fileprivate mutating func readCount(of size: Int) throws(DecodeError) -> Int {
+        let count = Int(try readInteger(Int32.self, "count"))
+        guard count >= 0, count * size <= remaining else { throw failure(.lengthTooLarge(count), "count") }
+        return count
+    }
+}
+
+extension LeaderEpochs {
+    func write(to writer: inout ByteWriter) {
+        writer.writeInteger(Int32(clamping: entries.count))
+        for entry in entries {
+            writer.writeInteger(entry.epoch.rawValue)
+            writer.writeInteger(entry.start.rawValue)
+        }
+    }
+
+    init(from reader: inout ByteReader) throws(DecodeError) {
+        self.init()
+        for _ in 0..<(try reader.readCount(of: 12)) {
+            learn(LeaderEpoch(try reader.readInteger(Int32.self, "epoch")), at: try reader.readOffset())
+        }
+    }
+
+    /// Returns the end of the part of `range` that has the same epochs in `other`. Offsets without a known epoch agree.
+    package func agreement(with other: LeaderEpochs, in range: Range<Offset>) -> Offset {
+        let borders = (entries + other.entries).map(\.start).filter(range.contains)
+        let first = ([range.lowerBound] + borders).sorted().first { offset in
+            guard let own = epoch(at: offset), let theirs = other.epoch(at: offset) else { return false }
+            return own != theirs
+        }
+        return first ?? range.upperBound
+    }
+}

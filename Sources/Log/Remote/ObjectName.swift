@@ -1,0 +1,75 @@
+// The names in the bucket. Each begins with the id of the cluster:
+//
+//     log/<id>/<partition>/<base>-<end>-<epoch>-<time>-<random>.log    whole batches, as in a .log file
+//     log/<id>/<partition>/start-<offset>                              empty: the log start offset, where no object begins
+//     facts/<id>/<partition>/<base>-<end>-<epoch>-<time>-<random>      `ObjectFacts`
+//     topics/<id>, cluster/<time>, offsets/<kind>-<number>             JSON, for restores
+//     owner                                                            a word that only this cluster knows
+//
+// Numbers have a fixed width, so a list is in the order of offsets, and has all that retention and reads need to find an object.
+
+package import Basics
+
+/// An object with records. No name is used twice, and no object is changed.
+package struct ObjectName: Hashable, Sendable, CustomStringConvertible {
+    package var base: Offset
+    /// `base < end`.
+    package var end: Offset
+    /// The time by which retention decides.
+    package var time: Timestamp
+    package var random: UInt64
+    /// The leader epoch of the last batch.
+    package var epoch: LeaderEpoch
+
+    package init(base: Offset, end: Offset, epoch: LeaderEpoch, time: Timestamp, random: UInt64) {
+        (self.base, self.end, self.epoch, self.time, self.random) = (base, end, epoch, time, random)
+    }
+
+    /// Reads the last part of a name, with or without `.log`.
+    package init?(_ text: some StringProtocol) {
+        let parts = text.utf8.dropLast(text.hasSuffix(".log") ? 4 : 0).split(separator: UInt8(ascii: "-"))
+            .map { String(decoding: $0, as: UTF8.self) }
+        guard parts.map(\.utf8.count) == [20, 20, 10, 19, 16], let base = Int64(parts[0]), let end = Int64(parts[1]),
+            let epoch = Int32(parts[2]), let time = Int64(parts[3]), let random = UInt64(parts[4], radix: 16), base < end,
+            SegmentFiles.bases.contains(Offset(end))
+        else { return nil }
+        self.init(
+            base: Offset(base), end: Offset(end), epoch: LeaderEpoch(epoch), time: Timestamp(milliseconds: time), random: random)
+        guard text.hasPrefix(description) else { return nil }
+    }
+
+    package var description: String {
+        [
+            padded(base.rawValue, 20), padded(end.rawValue, 20), padded(epoch.rawValue, 10), padded(time.milliseconds, 19),
+            padded(random, 16, radix: 16),
+        ].joined(separator: "-")
+    }
+}
+
+private func padded(_ number: some BinaryInteger, _ width: Int, radix: Int = 10) -> String {
+    let digits = String(max(0, number), radix: radix)
+    return String(repeating: "0", count: max(0, width - digits.utf8.count)) + digits
+}
+
+/// Where the objects of a partition are, below the id of the cluster.
+package struct ObjectFolder: Hashable, Sendable {
+    private let path: String
+
+    package init(_ id: Uuid, _ partition: Int32) { path = "\(id)/\(partition)/" }
+
+    package var logs: String { "log/" + path }
+    package var facts: String { "facts/" + path }
+
+    package func log(_ name: ObjectName) -> String { logs + "\(name).log" }
+    package func facts(_ name: ObjectName) -> String { facts + "\(name)" }
+    package func start(_ offset: Offset) -> String { logs + "start-" + padded(offset.rawValue, 20) }
+
+    /// Reads the last part of a name that `start` has made.
+    package static func start(named text: some StringProtocol) -> Offset? {
+        guard text.hasPrefix("start-"), let offset = Int64(text.dropFirst(6)).map({ Offset($0) }) else { return nil }
+        return SegmentFiles.bases.contains(offset) ? offset : nil
+    }
+
+    /// The name of the cluster's description at `time`.
+    package static func cluster(at time: Timestamp) -> String { "cluster/" + padded(time.milliseconds, 19) }
+}

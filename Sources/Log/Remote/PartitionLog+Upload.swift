@@ -1,0 +1,106 @@
+// Which bytes of a log become its next object, and which local copies may go afterwards.
+
+package import Basics
+package import Environment
+import Records
+import Synchronization
+
+/// An object that is not written yet.
+package struct ObjectUpload: Sendable {
+    package var name: ObjectName
+    package var facts: ObjectFacts
+    package var file: any File
+    package var range: Range<Int>
+}
+
+extension PartitionLog {
+    /// The size of an object, unless it has one larger batch. No segment of a log with objects grows beyond it.
+    package static let objectBytesMax = 128 << 20
+
+    /// Returns the next object: batches of one segment from the start of `offsets` on, all of them in `offsets`; nil if there are none.
+    /// Syncs and checks them, so only for the pool. All transactions that began in `offsets` must have ended.
+    package func nextObject(of offsets: Range<Offset>, pieceBytes: Int, random: UInt64) throws(StorageError) -> ObjectUpload? {
+        // A log that lost these records with the power would give their offsets to others.
+        if recoveryPoint < offsets.upperBound { try offsets.upperBound > view.active.base ? sync() : syncSealed() }
+        return try withSegments { view throws(StorageError) in
+            guard !view.isInBucket(offsets.lowerBound) else { return nil }
+            for index in PartitionLog.segmentIndex(holding: offsets.lowerBound, in: view)..<view.segments.count {
+                var reading = SegmentReading(self, index, in: view, .mayBlock)
+                let first = try locate(offsets.lowerBound, &reading)
+                if let damage = reading.passed, damage.offsets.upperBound > offsets.lowerBound {
+                    throw damage.error(in: reading.segment.path(.log))
+                }
+                guard let first else { continue }
+                let all = min(offsets.lowerBound, first.header.baseOffset)..<offsets.upperBound
+                return try object(of: all, at: first.position, in: index, view, pieceBytes, random)
+            }
+            return nil
+        }
+    }
+
+    private func object(
+        of offsets: Range<Offset>, at start: Int, in index: Int, _ view: Published, _ pieceBytes: Int, _ random: UInt64
+    ) throws(StorageError) -> ObjectUpload? {
+        let (segment, file) = (view.segments[index], try view.segments[index].file())
+        var scanner = SegmentScanner(file, from: start, offset: offsets.lowerBound, fileSize: view.size(of: index))
+        var facts = ObjectFacts(logStart: view.startOffset, epochs: epochs)
+        var (size, end, epoch) = (0, offsets.lowerBound, LeaderEpoch.none)
+        while let header = try scanner.next()?.header, header.nextOffset <= offsets.upperBound,
+            size == 0 || size + header.byteCount <= PartitionLog.objectBytesMax
+        {
+            if facts.pieces.last.map({ size - $0.position + header.byteCount > pieceBytes }) ?? true {
+                facts.pieces.append(ObjectFacts.Piece(position: size, base: end, maxTimestamp: .none))
+            }
+            let last = facts.pieces.count - 1
+            facts.pieces[last].maxTimestamp = max(facts.pieces[last].maxTimestamp, header.maxTimestamp)
+            (size, end, epoch) = (size + header.byteCount, header.nextOffset, header.leaderEpoch)
+        }
+        guard size > 0 else {
+            if let cause = scanner.cause { throw .corrupt(path: file.path, position: start, reason: cause.description) }
+            return nil
+        }
+        facts.epochs.truncate(to: end)
+        facts.aborted = try PartitionLog.abortedTransactions(in: offsets.lowerBound..<end, of: view, mayWait: true)
+        var time = facts.pieces.map(\.maxTimestamp).max() ?? .none
+        if time.milliseconds < 0 { time = try segment.lastChange() }
+        epoch = facts.epochs.latest ?? max(epoch, LeaderEpoch(0))
+        let name = ObjectName(base: offsets.lowerBound, end: end, epoch: epoch, time: time, random: random)
+        return ObjectUpload(name: name, facts: facts, file: file, range: start..<start + size)
+    }
+
+    /// Returns the offset below which `local` keeps no segment; nil if it keeps all. None with records at `uploaded` or above goes.
+    package func localExpiry(_ local: LogConfiguration, now: Timestamp, uploaded: Offset) throws(StorageError) -> Offset? {
+        let view = view
+        var retention = Retention(local, now: now, highWatermark: uploaded, startOffset: .zero, size: size)
+        var end: Offset?
+        for index in view.segments.indices {
+            let facts = try facts(of: index, in: view)
+            guard retention.releases(facts) else { break }
+            end = facts.end
+        }
+        return end
+    }
+
+    /// Removes the sealed segments below `offset`, whose records the bucket has. The log start offset stays. Returns the paths of the
+    /// renamed files. Does nothing unless the log is still as it was at `truncationCount`, and has its objects under `id`.
+    package func removeLocalCopies(below offset: Offset, truncationCount: Int, id: Uuid) throws(StorageError) -> [String] {
+        // The epochs and the producers of these segments are in files from then on.
+        try syncSealed()
+        return try withMaintenanceLock { () throws(StorageError) in
+            let (view, end) = (view, min(offset, recoveryPoint))
+            let count = view.segments.indices.dropLast().prefix { view.segments[$0 + 1].base <= end }.count
+            guard count > 0, view.truncationCount == truncationCount, configuration.remoteId == id else { return [] }
+            try BucketFiles.write(localStart: view.segments[count].base, in: directory, fileSystem)
+            readers.withLock { $0.published.reachesBucket = true }
+            return try removeFirstSegments(count, of: view)
+        }
+    }
+
+    /// Makes the log begin with its first segment, since its objects are given up.
+    package func leaveBucket() throws(StorageError) {
+        try withMaintenanceLock { () throws(StorageError) in
+            try fileSystem.storage.removeIfPresent(directory + "/" + BucketFiles.localStartName)
+            readers.withLock { ($0.published.startOffset, $0.published.reachesBucket) = ($0.published.localStartOffset, false) }
+        }
+    }
+}

@@ -1,0 +1,120 @@
+// Metrics of the bucket, under our names and under those of Kafka.
+
+package import Environment
+
+/// What a broker does with the bucket.
+package struct BucketSample: Sendable {
+    /// Since the start of the node.
+    package struct Traffic: Sendable {
+        package var requests: [BucketRequest.Operation: Int] = [:]
+        package var errors: [BucketRequest.Operation: Int] = [:]
+        package var bytes: [BucketRequest.Operation: Int] = [:]
+
+        package init() {}
+    }
+
+    /// Of the partitions that this node leads.
+    package struct Sizes: Sendable {
+        package var (bytes, objects) = (0, 0)
+        /// What waits for its upload, in sealed segments.
+        package var (pendingBytes, pendingSegments) = (0, 0)
+        /// What waits for its deletion.
+        package var (deletedBytes, deletedObjects) = (0, 0)
+        /// Offsets that neither the disk nor the bucket has.
+        package var missing = 0
+        /// For how long a record that should be in the bucket has not been.
+        package var lateness = Duration.zero
+
+        package init() {}
+    }
+
+    package var traffic: [String: Traffic] = [:]
+    package var sizes: [String: Sizes] = [:]
+    package var problems: [(cause: String, remedy: String, age: Duration)] = []
+    package var (cacheBytes, waitingReads, unknownTopics) = (0, 0, 0)
+
+    package init() {}
+}
+
+extension NodeSample {
+    fileprivate var bucket: BucketSample? { loops.first?.bucket }
+
+    fileprivate func byTopic<Value: MetricValue>(_ read: (BucketSample.Sizes) -> Value) -> [LabeledValue<Value>] {
+        (bucket?.sizes ?? [:]).sorted { $0.key < $1.key }.map { LabeledValue($0.key, value: read($0.value)) }
+    }
+}
+
+private typealias Counts = @Sendable (BucketSample.Traffic) -> [BucketRequest.Operation: Int]
+
+extension MetricTable {
+    static let bucket: [Metric] = [
+        byOperation("requests", "Requests to the bucket.") { $0.requests },
+        byOperation("errors", "Requests to the bucket that have failed.") { $0.errors },
+        byOperation("bytes", "Bytes of records that were written to the bucket, and read from it.") { $0.bytes },
+        .gauge(
+            "martlet_bucket_problem_seconds", by: "cause", "remedy",
+            help: "For how long the broker has had a problem with the bucket."
+        ) {
+            ($0.bucket?.problems ?? []).map { LabeledValue($0.cause, $0.remedy, value: $0.age) }
+        },
+        .gauge("martlet_bucket_size_bytes", by: "topic", help: "Bytes in the bucket, of the partitions that this node leads.") {
+            $0.byTopic(\.bytes)
+        },
+        .gauge("martlet_bucket_pending_bytes", by: "topic", help: "Bytes of sealed segments that wait for their upload.") {
+            $0.byTopic(\.pendingBytes)
+        },
+        .gauge(
+            "martlet_bucket_lateness_seconds", by: "topic",
+            help: "For how long a record has been older than martlet.remote.roll.ms without its upload."
+        ) { $0.byTopic(\.lateness) },
+        .gauge("martlet_bucket_missing_records", by: "topic", help: "Offsets that neither the disk nor the bucket has.") {
+            $0.byTopic(\.missing)
+        },
+        .gauge("martlet_bucket_cache_bytes", "Disk space of records that were read from the bucket.") { $0.bucket?.cacheBytes },
+        .gauge("martlet_bucket_waiting_reads", "Pieces that readers wait for.") { $0.bucket?.waitingReads },
+        .gauge("martlet_bucket_unknown_topics", "Topics in the bucket that the cluster neither has nor has deleted.") {
+            $0.bucket?.unknownTopics
+        },
+    ]
+
+    private static func byOperation(_ name: String, _ help: String, _ read: @escaping Counts) -> Metric {
+        .counter("martlet_bucket_\(name)_total", by: "operation", help: help) { sample in
+            guard let all = sample.bucket?.traffic.values else { return [LabeledValue<Int>]() }
+            return BucketRequest.Operation.allCases.map { operation in
+                LabeledValue(operation.rawValue, value: all.reduce(0) { $0 + (read($1)[operation] ?? 0) })
+            }
+        }
+    }
+}
+
+extension KafkaMetricTable {
+    static let bucket: [Metric] = [
+        counter("copyrequests", .write, "Requests that write objects.") { $0.requests },
+        counter("copyerrors", .write, "Requests that have failed to write objects.") { $0.errors },
+        counter("copybytes", .write, "Bytes of records that were uploaded.") { $0.bytes },
+        counter("fetchrequests", .read, "Requests that read objects.") { $0.requests },
+        counter("fetcherrors", .read, "Requests that have failed to read objects.") { $0.errors },
+        counter("fetchbytes", .read, "Bytes of records that were read from the bucket.") { $0.bytes },
+        counter("deleterequests", .delete, "Requests that delete objects.") { $0.requests },
+        counter("deleteerrors", .delete, "Requests that have failed to delete objects.") { $0.errors },
+        gauge("copylagbytes", "Bytes of sealed segments that wait for their upload.") { $0.pendingBytes },
+        gauge("copylagsegments", "Sealed segments that wait for their upload.") { $0.pendingSegments },
+        gauge("deletelagbytes", "Bytes of objects that wait for their deletion.") { $0.deletedBytes },
+        gauge("deletelagsegments", "Objects that wait for their deletion.") { $0.deletedObjects },
+        gauge("logsizebytes", "Bytes in the bucket.") { $0.bytes },
+        gauge("logmetadatacount", "Objects with records.") { $0.objects },
+    ]
+
+    private static func counter(_ name: String, _ operation: BucketRequest.Operation, _ help: String, _ read: @escaping Counts)
+        -> Metric
+    {
+        .counter("kafka_server_brokertopicmetrics_remote\(name)_total", by: "topic", help: help) { sample in
+            let topics = (sample.bucket?.traffic ?? [:]).filter { !$0.key.isEmpty }.sorted { $0.key < $1.key }
+            return topics.map { LabeledValue($0.key, value: read($0.value)[operation] ?? 0) }
+        }
+    }
+
+    private static func gauge(_ name: String, _ help: String, _ read: @escaping @Sendable (BucketSample.Sizes) -> Int) -> Metric {
+        .gauge("kafka_server_brokertopicmetrics_remote\(name)", by: "topic", help: help) { $0.byTopic(read) }
+    }
+}

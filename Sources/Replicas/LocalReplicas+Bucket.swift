@@ -1,0 +1,101 @@
+// The work on the disk for replicas whose records are copied to the bucket. The room `Tiering` decides when. All of it is for the pool.
+
+package import Basics
+package import Configuration
+package import Environment
+package import Log
+package import Replication
+import Synchronization
+
+/// The bucket has all records of a replica below `end`, as long as its log is not truncated and its objects have the same id.
+package struct UploadedRecords: Sendable {
+    let replica: Partition
+    let end: Offset
+    let truncationCount: Int
+    let id: Uuid
+    let configuration: TieringConfiguration
+
+    package init(_ replica: Partition, below end: Offset, truncationCount: Int, id: Uuid, _ configuration: TieringConfiguration) {
+        (self.replica, self.end, self.truncationCount, self.id, self.configuration) = (
+            replica, end, truncationCount, id, configuration
+        )
+    }
+}
+
+extension LocalReplicas {
+    /// Deletes the segments that the bucket has and local retention does not keep. `loop` writes the appends that wait while a segment rolls.
+    package func removeLocalCopies(of all: [UploadedRecords], appendingOn loop: any EventLoop) {
+        let now = maintenance.time()
+        let due = all.compactMap { uploaded -> (UploadedRecords, Offset)? in
+            let end = logFailure("cannot check a log for segments that the bucket has", uploaded.replica.id) {
+                () throws(StorageError) in
+                try localExpiry(of: uploaded, now: now, loop)
+            }
+            return end.flatMap { $0 }.map { (uploaded, $0) }
+        }
+        // After a crash a replica must not begin below what the bucket was known to have.
+        guard !due.isEmpty, tryWritingCheckpoints() else { return }
+        for (uploaded, end) in due {
+            _ = logFailure("cannot delete segments that the bucket has", uploaded.replica.id) { () throws(StorageError) in
+                let (log, files) = (uploaded.replica.log, uploaded.replica.log.fileSystem)
+                let paths = try log.removeLocalCopies(below: end, truncationCount: uploaded.truncationCount, id: uploaded.id)
+                maintenance.remove(files: paths, through: files, after: .zero)
+            }
+        }
+        maintenance.removeExpired()
+    }
+
+    private func localExpiry(of uploaded: UploadedRecords, now: Timestamp, _ loop: any EventLoop) throws(StorageError) -> Offset? {
+        var local = LogConfiguration()
+        (local.retentionMilliseconds, local.retentionBytes) = (
+            uploaded.configuration.localMilliseconds, uploaded.configuration.localBytes
+        )
+        let replica = uploaded.replica
+        guard let end = try replica.log.localExpiry(local, now: now, uploaded: min(uploaded.end, replica.highWatermark)) else {
+            return nil
+        }
+        if end > replica.log.view.active.base { _ = try replica.rollIfIdle(appendingOn: loop) }
+        return end
+    }
+
+    /// Raises the log start offset of `replica`, whose records below `offset` are synced or in the bucket, and soon records it.
+    package func advanceStart(of replica: Partition, to offset: Offset) {
+        replica.log.advanceStart(to: min(offset, replica.highWatermark, replica.log.recoveryPoint))
+        checkpointSoon()
+    }
+
+    /// Whether `replica` is to lead, and waits for `beginBehindBucket`.
+    package func awaitsBucket(_ replica: Partition) -> Bool {
+        replica.log.isUnseen && state.withLock { $0.unseenLeaders.contains(replica.id) }
+    }
+
+    /// Lets `replica` go on behind the records in the bucket. The image must be applied again afterwards.
+    package func beginBehindBucket(_ replica: Partition, _ beginning: LogBeginning?) throws(StorageError) {
+        guard try replica.beginBehindBucket(beginning, appendingOn: loop(of: replica)) else { return }
+        state.withLock { state in
+            state.unseenLeaders.remove(replica.id)
+            state.topicsToRetry.insert(replica.topicId)
+        }
+        checkpointSoon()
+    }
+
+    /// Returns whether `replica`, which is to lead, may do so as far as the bucket is concerned. Else it would give the offsets of the
+    /// records there to others.
+    func hasSeenBucket(_ replica: Partition) -> Bool {
+        guard replica.log.isUnseen, replica.log.configuration.remoteId != nil, node.hasBucket else {
+            replica.log.markSeen()
+            return true
+        }
+        state.withLock { _ = $0.unseenLeaders.insert(replica.id) }
+        return false
+    }
+
+    /// Gives up the records in the bucket if the topic has done so.
+    func leaveBucketIfDisabled(_ replica: Partition, _ configuration: TopicConfiguration) {
+        guard configuration.tiering == nil, replica.log.view.reachesBucket else { return }
+        _ = logFailure("cannot give up the records in the bucket", replica.id) { () throws(StorageError) in
+            try replica.log.leaveBucket()
+        }
+        checkpointSoon()
+    }
+}

@@ -1,0 +1,221 @@
+// Where the key for the bucket comes from. With `martlet.remote.credentials=auto` the first of these that is there counts:
+//
+//     rsm.config.storage.aws.access.key.id and .secret.access.key
+//     AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_SESSION_TOKEN
+//     AWS_WEB_IDENTITY_TOKEN_FILE with AWS_ROLE_ARN
+//     the section AWS_PROFILE of AWS_SHARED_CREDENTIALS_FILE or ~/.aws/credentials
+//
+// The role of a container or of an instance is asked for only if the setting names it: a silent fall back to it hides mistakes.
+
+import Basics
+import Bytes
+import Configuration
+import Environment
+import Reactor
+import Synchronization
+import Web
+
+/// Any thread may call, and calls may block.
+final class Credentials: Sendable {
+    private struct Found {
+        var key: AccessKey
+        var source: String
+        /// For how long the key is valid; nil if it does not say.
+        var lifetime: Duration?
+    }
+
+    private struct State {
+        var result: Result<AccessKey, BucketError>?
+        var source = ""
+        var (readAt, renewAt, endsAt) = (Instant(nanoseconds: .min), Instant(nanoseconds: .min), Instant.distantFuture)
+    }
+
+    /// A file may change, and a failure end.
+    private static let rereadInterval = Duration.seconds(60)
+    private static let retryInterval = Duration.seconds(2)
+
+    private let node: NodeConfiguration
+    private let settings: S3Settings
+    private let clock: any Clock
+    private let logger: Logger
+    private let state = Mutex(State())
+
+    init(_ node: NodeConfiguration, _ settings: S3Settings, _ clock: any Clock, _ logger: Logger) {
+        (self.node, self.settings, self.clock, self.logger) = (node, settings, clock, logger)
+    }
+
+    func key() throws(BucketError) -> AccessKey {
+        try state.withLock { state in
+            if let known = state.result, clock.now < state.renewAt { return known }
+            return renew(&state)
+        }.get()
+    }
+
+    /// The store has refused the key, so its source is read again soon.
+    func doubt() { state.withLock { $0.renewAt = min($0.renewAt, $0.readAt + Credentials.retryInterval) } }
+
+    private func renew(_ state: inout State) -> Result<AccessKey, BucketError> {
+        let (found, now) = (Result { () throws(BucketError) in try find() }, clock.now)
+        (state.readAt, state.renewAt) = (now, now + Credentials.retryInterval)
+        if case .success(let found) = found {
+            state.renewAt = now + max(found.lifetime.map { $0 * 3 / 4 } ?? Credentials.rereadInterval, Credentials.retryInterval)
+            state.endsAt = found.lifetime.map { now + $0 } ?? now + Credentials.rereadInterval
+            if exchange(&state.source, with: found.source) != found.source {
+                logger.info("bucket", "found a key", [("source", found.source)])
+            }
+        } else if case .success(let former) = state.result, now < state.endsAt {
+            return .success(former)
+        }
+        state.result = found.map(\.key)
+        return found.map(\.key)
+    }
+
+    private func find() throws(BucketError) -> Found {
+        switch node["martlet.remote.credentials"] {
+        case "container": return try ofContainer()
+        case "instance": return try ofInstance()
+        default: break
+        }
+        if let id = node["rsm.config.storage.aws.access.key.id"], !id.isEmpty {
+            return Found(
+                key: AccessKey(id: id, secret: node["rsm.config.storage.aws.secret.access.key"] ?? ""), source: "the configuration")
+        }
+        if let id = settings["AWS_ACCESS_KEY_ID"] {
+            guard let secret = settings["AWS_SECRET_ACCESS_KEY"] else {
+                throw BucketError(.noCredentials, "AWS_ACCESS_KEY_ID is set, and AWS_SECRET_ACCESS_KEY is not")
+            }
+            return Found(key: AccessKey(id: id, secret: secret, token: settings["AWS_SESSION_TOKEN"]), source: "the environment")
+        }
+        if let path = settings["AWS_WEB_IDENTITY_TOKEN_FILE"] { return try ofWebIdentity(path) }
+        let (path, profile) = (
+            settings["AWS_SHARED_CREDENTIALS_FILE"] ?? (settings["HOME"] ?? "") + "/.aws/credentials",
+            settings["AWS_PROFILE"] ?? "default"
+        )
+        guard let key = AccessKey(profile: profile, in: try text(of: path)) else {
+            throw BucketError(
+                .noCredentials, "\(path) has no section [\(profile)] with aws_access_key_id and aws_secret_access_key")
+        }
+        return Found(key: key, source: "[\(profile)] of \(path)")
+    }
+
+    private func text(of path: String) throws(BucketError) -> String {
+        do {
+            guard let content = try InputFile.contents(of: path, limit: 1 << 20) else {
+                throw BucketError(.noCredentials, "it is larger than 1 MiB")
+            }
+            return try decodeText(content.array)
+        } catch {
+            throw BucketError(
+                .noCredentials, error is FileError ? "\(error)" : "\(path): \((error as? BucketError)?.detail ?? "\(error)")")
+        }
+    }
+
+    // MARK: Temporary keys
+
+    private func ofWebIdentity(_ path: String) throws(BucketError) -> Found {
+        let suffix = settings.region.hasPrefix("cn-") ? ".cn" : ""
+        let address =
+            settings["AWS_ENDPOINT_URL_STS"] ?? settings.ownEndpoint ?? "https://sts.\(settings.region).amazonaws.com\(suffix)"
+        let form = [
+            ("Action", "AssumeRoleWithWebIdentity"), ("Version", "2011-06-15"), ("DurationSeconds", "3600"),
+            ("RoleSessionName", settings["AWS_ROLE_SESSION_NAME"] ?? "martlet-\(node.nodeId)"),
+            ("RoleArn", settings["AWS_ROLE_ARN"] ?? ""),
+            ("WebIdentityToken", try text(of: path).filter { !$0.isWhitespace }),
+        ]
+        var request = WebTransfer("POST", address)
+        request.setBody(ByteSlice(Array(Signature.query(form.filter { !$0.1.isEmpty }).utf8)))
+        request.headers = [("content-type", "application/x-www-form-urlencoded"), ("expect", "")]
+        request.trustedFile = settings.trustedFile
+        let response = try ask(request, address)
+        let fields = XmlText(response.body[...])
+        return try temporary(response, "the web identity in \(path)", token: "SessionToken") { fields[$0] }
+    }
+
+    private func ofContainer() throws(BucketError) -> Found {
+        let relative = settings["AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"].map { "http://169.254.170.2" + $0 }
+        guard let address = settings["AWS_CONTAINER_CREDENTIALS_FULL_URI"] ?? relative else {
+            throw BucketError(.noCredentials, "the container has no AWS_CONTAINER_CREDENTIALS_FULL_URI")
+        }
+        var request = WebTransfer("GET", address)
+        var token = settings["AWS_CONTAINER_AUTHORIZATION_TOKEN"]
+        if let path = settings["AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"] { token = try text(of: path).filter { !$0.isNewline } }
+        (request.headers, request.isDirect) = (token.map { [("authorization", $0)] } ?? [], true)
+        return try role(try ask(request, address), "the role of the container")
+    }
+
+    private func ofInstance() throws(BucketError) -> Found {
+        let host = settings["AWS_EC2_METADATA_SERVICE_ENDPOINT"] ?? "http://169.254.169.254"
+        func get(_ method: String, _ path: String, _ header: (name: String, value: String)) throws(BucketError)
+            -> WebTransfer.Response
+        {
+            var request = WebTransfer(method, host + (host.hasSuffix("/") ? "" : "/") + "latest/" + path)
+            (request.headers, request.isDirect) = ([header], true)
+            if method == "PUT" { request.setBody(.empty) }
+            return try ask(request, host)
+        }
+        let token = String(
+            decoding: try get("PUT", "api/token", ("x-aws-ec2-metadata-token-ttl-seconds", "60")).body, as: UTF8.self)
+        let (roles, header) = ("meta-data/iam/security-credentials/", ("x-aws-ec2-metadata-token", token))
+        let name = String(decoding: try get("GET", roles, header).body, as: UTF8.self).prefix { !$0.isNewline }
+        return try role(
+            try get("GET", roles + Signature.escaped(String(name), keeping: "+=,@"), header), "the role of the instance")
+    }
+
+    private func ask(_ request: WebTransfer, _ address: String) throws(BucketError) -> WebTransfer.Response {
+        var request = request
+        request.patience = 10
+        let response: WebTransfer.Response
+        do throws(WebTransfer.Failure) {
+            response = try request.perform()
+        } catch {
+            throw BucketError(.noCredentials, "\(address): \(BucketError(error).detail)")
+        }
+        guard response.status == 200 else {
+            throw BucketError(
+                .noCredentials, "\(address) gives no key: \(BucketError(status: response.status, response.body).detail)")
+        }
+        return response
+    }
+
+    private func role(_ response: WebTransfer.Response, _ source: String) throws(BucketError) -> Found {
+        let fields = try? JsonReader.read(ByteSlice(response.body))
+        return try temporary(response, source, token: "Token") { fields?[$0]?.text }
+    }
+
+    private func temporary(
+        _ response: WebTransfer.Response, _ source: String, token: String, _ field: (String) -> String?
+    ) throws(BucketError) -> Found {
+        guard let id = field("AccessKeyId"), let secret = field("SecretAccessKey") else {
+            throw BucketError(.noCredentials, "the response for \(source) has no key")
+        }
+        // The clock of this machine may be wrong.
+        let now = response.headers["date"].flatMap { Timestamp(httpDate: $0) } ?? clock.wallClock
+        let lifetime = field("Expiration").flatMap(TimeExpression.calendar).map {
+            Duration.milliseconds($0.milliseconds - now.milliseconds)
+        }
+        return Found(key: AccessKey(id: id, secret: secret, token: field(token)), source: source, lifetime: lifetime)
+    }
+}
+
+extension AccessKey {
+    /// Reads a section of a shared file. Nil if it lacks a part of the key.
+    package init?(profile: String, in text: String) {
+        func plain(_ text: Substring) -> String {
+            let word = text.split(whereSeparator: \.isWhitespace).prefix { !$0.hasPrefix("#") && !$0.hasPrefix(";") }.joined(
+                separator: " ")
+            return word.count > 1 && "\"'".contains(word.prefix(1)) && word.first == word.last
+                ? String(word.dropFirst().dropLast()) : word
+        }
+        var (isInside, values) = (false, [String: String]())
+        for line in text.split(whereSeparator: \.isNewline).map({ $0.drop(while: \.isWhitespace) }) {
+            if line.hasPrefix("[") {
+                isInside = [profile, "profile " + profile].contains(plain(line.dropFirst().prefix { $0 != "]" }))
+            } else if isInside, let equals = line.firstIndex(where: { $0 == "=" || $0 == ":" }) {
+                values[plain(line[..<equals]).lowercased()] = plain(line[line.index(after: equals)...])
+            }
+        }
+        values = values.filter { !$0.value.isEmpty }
+        guard let id = values["aws_access_key_id"], let secret = values["aws_secret_access_key"] else { return nil }
+        self.init(id: id, secret: secret, token: values["aws_session_token"])
+    }
+}

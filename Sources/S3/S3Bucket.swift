@@ -1,0 +1,214 @@
+// A bucket of a store that speaks S3. Each request blocks a thread of its own pool, which starts with the first one; no other thread waits.
+//
+// An object is one PUT with Content-MD5, so nothing is left of one that fails. No optional checksum is sent: some stores refuse them.
+
+import Basics
+import Bytes
+package import Configuration
+package import Environment
+import Reactor
+import Synchronization
+import Web
+
+/// Where the bucket is, by the configuration and the environment.
+struct S3Settings: Sendable {
+    private let variables: [String: String]
+    let region: String
+    /// Nil for Amazon's own store.
+    let ownEndpoint: String?
+    let scheme: String
+    let host: String
+    /// The path of the bucket, without a slash at its end.
+    let path: String
+    let keyPrefix: String
+    let trustedFile: String?
+
+    init(_ node: NodeConfiguration, _ all: [(name: String, value: String)]) {
+        let variables = Dictionary(all.map { ($0.name, String($0.value.drop(while: \.isWhitespace).prefix { !$0.isNewline })) }) {
+            $1
+        }
+        .filter { ($0.key.hasPrefix("AWS_") || $0.key == "HOME") && !$0.value.isEmpty }
+        func setting(_ key: String) -> String? { node[key].flatMap { $0.isEmpty ? nil : $0 } }
+        self.variables = variables
+        region =
+            setting("rsm.config.storage.s3.region") ?? variables["AWS_REGION"] ?? variables["AWS_DEFAULT_REGION"] ?? "us-east-1"
+        let given =
+            setting(NodeConfiguration.bucketEndpointKey) ?? variables["AWS_ENDPOINT_URL_S3"] ?? variables["AWS_ENDPOINT_URL"]
+        let parts = (given ?? "https://s3.\(region).amazonaws.com\(region.hasPrefix("cn-") ? ".cn" : "")").split(separator: "/")
+            .map(String.init)
+        let (server, name) = (parts.dropFirst().first ?? "", setting(NodeConfiguration.bucketKey) ?? "")
+        let isOwn = !server.contains(".amazonaws.com")
+        // No certificate is valid for a name with more points.
+        let isInPath = setting("rsm.config.storage.s3.path.style.access.enabled").map(isTrue) ?? (isOwn || name.contains("."))
+        (ownEndpoint, scheme, host) = (
+            isOwn ? given : nil, parts.first?.lowercased() ?? "", isInPath ? server : name + "." + server
+        )
+        path = (parts.dropFirst(2) + (isInPath ? [name] : [])).map { "/" + $0 }.joined()
+        (keyPrefix, trustedFile) = (
+            setting("rsm.config.key.prefix") ?? "", setting("martlet.remote.ca.file") ?? variables["AWS_CA_BUNDLE"]
+        )
+    }
+
+    /// A variable of the environment; nil if it is empty.
+    subscript(name: String) -> String? { variables[name] }
+}
+
+package final class S3Bucket: Bucket {
+    /// For reads, lists, and some writes beside them.
+    private static let threadsMax = 40
+    private static let skewMax: Int64 = 60_000
+
+    private let settings: S3Settings
+    private let credentials: Credentials
+    private let clock: any Clock
+    private let logger: Logger
+    private let pool = ThreadPool()
+    private let load = Mutex((threads: 0, requests: 0))
+    /// Milliseconds that the clock of the store is ahead.
+    private let skew = Atomic<Int64>(0)
+
+    package init(_ node: NodeConfiguration, variables: [(name: String, value: String)], _ clock: any Clock, _ logger: Logger) {
+        (settings, self.clock, self.logger) = (S3Settings(node, variables), clock, logger)
+        credentials = Credentials(node, settings, clock, logger)
+    }
+
+    package func send(_ request: BucketRequest, completion: @escaping @Sendable (Result<BucketResponse, BucketError>) -> Void) {
+        let needsThread = load.withLock { load in
+            load.requests += 1
+            guard load.threads < min(load.requests, S3Bucket.threadsMax) else { return false }
+            load.threads += 1
+            return true
+        }
+        if needsThread { pool.start(count: 1, stackSize: 512 << 10) }
+        pool.run { [self] in
+            let result = Result { () throws(BucketError) in try perform(request) }
+            load.withLock { $0.requests -= 1 }
+            completion(result)
+        }
+    }
+
+    private func perform(_ request: BucketRequest) throws(BucketError) -> BucketResponse {
+        var result = BucketResponse()
+        switch request {
+        case .put(let name, let body, let condition):
+            var rest = body
+            var headers = [("content-md5", try Digest.md5 { exchange(&rest, with: .empty) })]
+            if let condition { headers.append(condition.header) }
+            _ = try ask("PUT", name, headers, payload: try Digest.sha256(body)) { $0.setBody(body) }
+        case .upload(let name, let upload): try self.upload(name, upload)
+        case .get(let name):
+            let response = try ask("GET", name) { $0.bodyMax = BucketResponse.bodyMax }
+            (result.body, result.tag) = (ByteSlice(response.body), response.headers["etag"] ?? "")
+        case .download(let name, let range, let file): try download(name, range, to: file)
+        case .list(let prefix, let after, let byFolders):
+            var query = [("list-type", "2"), ("prefix", settings.keyPrefix + prefix)]
+            if !after.isEmpty { query.append(("start-after", settings.keyPrefix + after)) }
+            if byFolders { query.append(("delimiter", "/")) }
+            return try BucketResponse(
+                list: try ask("GET", nil, query: query) { $0.bodyMax = 8 << 20 }.body, without: settings.keyPrefix)
+        case .delete(let name):
+            do throws(BucketError) { _ = try ask("DELETE", name) { _ in } } catch  where error.kind == .notFound {}
+        }
+        return result
+    }
+
+    private func upload(_ name: String, _ upload: BucketRequest.Upload) throws(BucketError) {
+        let (file, range) = (upload.file, upload.range)
+        var position = range.lowerBound
+        let digest = try Digest.md5 { () throws(BucketError) in
+            do throws(FileError) {
+                let part = try file.read(at: position, count: min(256 << 10, range.upperBound - position))
+                position += part.count
+                return part
+            } catch {
+                throw BucketError(.localFailure, "\(error)")
+            }
+        }
+        guard position == range.upperBound, upload.isUnchanged() else { throw BucketError(.localFailure, "the log was truncated") }
+        _ = try ask("PUT", name, [("content-md5", digest)]) {
+            $0.source = (range.count, { (try? file.read(at: range.lowerBound + $0, count: $1)) ?? .empty })
+            $0.bytesPerSecond = upload.bytesPerSecond < .max ? upload.bytesPerSecond : nil
+        }
+    }
+
+    private func download(_ name: String, _ range: Range<Int>, to file: any File) throws(BucketError) {
+        var (count, failure) = (0, FileError?.none)
+        func write(_ bytes: ByteSlice) -> Bool {
+            guard count + bytes.count <= range.count else { return false }
+            do throws(FileError) { try file.write([bytes], at: count) } catch { failure = error }
+            count += bytes.count
+            return failure == nil
+        }
+        let result = Result { () throws(BucketError) in
+            try ask("GET", name, [("range", "bytes=\(range.lowerBound)-\(range.upperBound - 1)")]) {
+                (count, $0.sink, $0.bodyMax) = (0, write, max(1 << 20, range.lowerBound == 0 ? range.count : 0))
+            }
+        }
+        // Some stores send a whole object without the status for a range.
+        if case .success(let response) = result, response.status == 200, range.lowerBound == 0 {
+            _ = write(ByteSlice(response.body))
+        }
+        if let failure { throw BucketError(.localFailure, "\(failure)") }
+        _ = try result.get()
+        guard count == range.count else {
+            throw BucketError(.other, "the response has \(count) bytes of \(name), not \(range.count)")
+        }
+    }
+
+    /// Sends a signed request, and once more if the clock of the store has turned out to differ. Without a name it is for the bucket.
+    private func ask(
+        _ method: String, _ name: String?, _ headers: [(name: String, value: String)] = [],
+        query pairs: [(name: String, value: String)] = [],
+        payload: String = Signature.unsignedPayload, isRepeated: Bool = false, _ equip: (inout WebTransfer) -> Void
+    ) throws(BucketError) -> WebTransfer.Response {
+        let object =
+            name.map { "/" + Signature.escaped(settings.keyPrefix + $0, keeping: "/") } ?? (settings.path.isEmpty ? "/" : "")
+        let (path, query, skew) = (settings.path + object, Signature.query(pairs), skew.load(ordering: .relaxed))
+        var transfer = WebTransfer(method, "\(settings.scheme)//\(settings.host)\(path)\(query.isEmpty ? "" : "?")\(query)")
+        let signature = Signature(
+            try credentials.key(), region: settings.region, at: Timestamp(milliseconds: clock.wallClock.milliseconds + skew))
+        transfer.headers = try signature.sign(
+            method, path: path, query: query, headers + [("host", settings.host)], payload: payload)
+        transfer.trustedFile = settings.trustedFile
+        equip(&transfer)
+        // For a small body the question costs more than a refusal.
+        transfer.headers.append(("expect", transfer.source?.size ?? 0 > 1 << 20 ? "100-continue" : ""))
+        let response: WebTransfer.Response
+        do throws(WebTransfer.Failure) { response = try transfer.perform() } catch { throw BucketError(error) }
+        guard !(200..<300).contains(response.status) else { return response }
+        if [400, 403].contains(response.status), !isRepeated, learnSkew(from: response, skew) {
+            return try ask(method, name, headers, query: pairs, payload: payload, isRepeated: true, equip)
+        }
+        let error = BucketError(status: response.status, response.body)
+        if [.badCredentials, .expiredCredentials, .denied].contains(error.kind) { credentials.doubt() }
+        throw error
+    }
+
+    /// Returns whether the time of the response is far from the one that the request was signed with.
+    private func learnSkew(from response: WebTransfer.Response, _ used: Int64) -> Bool {
+        guard let time = response.headers["date"].flatMap({ Timestamp(httpDate: $0) }),
+            case let found = time.milliseconds - clock.wallClock.milliseconds, abs(found - used) > S3Bucket.skewMax
+        else { return false }
+        skew.store(found, ordering: .relaxed)
+        logger.warning(
+            "bucket",
+            "the clocks of the store and of this machine differ: requests have the time of the store now; set both by NTP",
+            [("seconds", "\(found / 1000)")], atMostEvery: .seconds(60))
+        return true
+    }
+}
+
+extension BucketRequest.Condition {
+    fileprivate var header: (String, String) {
+        if case .unchanged(let tag) = self { ("if-match", tag) } else { ("if-none-match", "*") }
+    }
+}
+
+extension BucketError {
+    init(_ failure: WebTransfer.Failure) {
+        switch failure {
+        case .untrusted(let reason): self.init(.untrusted, reason)
+        case .unreachable(let reason): self.init(.unreachable, reason)
+        }
+    }
+}

@@ -1,0 +1,103 @@
+// What the responses of S3 say: lists, errors and the time of the server. Their XML is so plain that tags are only searched for.
+
+package import Basics
+import Bytes
+package import Environment
+
+package struct XmlText {
+    private let bytes: ArraySlice<UInt8>
+
+    package init(_ bytes: ArraySlice<UInt8>) { self.bytes = bytes }
+
+    /// What stands between each `<name>` and its end.
+    package func all(_ name: String) -> [XmlText] {
+        let (open, close) = (Array("<\(name)>".utf8), Array("</\(name)>".utf8))
+        var (rest, found) = (bytes, [XmlText]())
+        while let start = XmlText.find(open, in: rest).map({ $0 + open.count }), let end = XmlText.find(close, in: rest[start...]) {
+            found.append(XmlText(rest[start..<end]))
+            rest = rest[(end + close.count)...]
+        }
+        return found
+    }
+
+    private static func find(_ tag: [UInt8], in bytes: ArraySlice<UInt8>) -> Int? {
+        var rest = bytes
+        while let index = rest.firstIndex(of: tag[0]) {
+            if rest[index...].starts(with: tag) { return index }
+            rest = rest[(index + 1)...]
+        }
+        return nil
+    }
+
+    /// The text of the first `<name>`.
+    package subscript(name: String) -> String? {
+        guard let text = all(name).first.map({ String(decoding: $0.bytes, as: UTF8.self) }) else { return nil }
+        guard text.utf8.contains(UInt8(ascii: "&")) else { return text }
+        let entities = [("lt", "<"), ("gt", ">"), ("quot", "\""), ("#34", "\""), ("apos", "'"), ("#39", "'"), ("amp", "&")]
+        return entities.reduce(text) { $0.replacing("&\($1.0);", with: $1.1) }
+    }
+}
+
+extension BucketResponse {
+    /// Reads a page of ListObjectsV2. Throws for any other text: a page of a proxy is no empty list. `prefix` is left out of the names.
+    package init(list body: [UInt8], without prefix: String) throws(BucketError) {
+        self.init()
+        let page = XmlText(body[...])
+        guard let more = page["IsTruncated"], String(decoding: body.suffix(100), as: UTF8.self).contains("</ListBucketResult>")
+        else {
+            throw BucketError(.other, "the response is no list of S3")
+        }
+        hasMore = more == "true"
+        for entry in page.all("Contents") + page.all("CommonPrefixes") {
+            guard let name = entry["Key"] ?? entry["Prefix"], name.hasPrefix(prefix), let size = Int(entry["Size"] ?? "0"),
+                size >= 0
+            else {
+                throw BucketError(.other, "an entry of the list has no name or no size")
+            }
+            listed.append((String(name.dropFirst(prefix.count)), size))
+        }
+        guard !hasMore || !listed.isEmpty else {
+            throw BucketError(.serverFailure, "a page of a list is empty, and not the last one")
+        }
+    }
+}
+
+extension BucketError {
+    /// The error of a response with `status`.
+    package init(status: Int, _ body: [UInt8]) {
+        let text = XmlText(body.prefix(8192))
+        let (code, message) = (text["Code"] ?? "", text["Message"] ?? String(decoding: body.prefix(200), as: UTF8.self))
+        let kind: Kind =
+            switch (code, status) {
+            case ("NoSuchBucket", _), ("InvalidBucketName", _): .noBucket
+            case ("NoSuchKey", _), ("InvalidRange", _): .notFound
+            case (_, 412), ("ConditionalRequestConflict", _): .conditionFailed
+            case ("RequestTimeTooSkewed", _): .wrongClock
+            case ("ExpiredToken", _), ("ExpiredTokenException", _), ("TokenRefreshRequired", _): .expiredCredentials
+            case ("InvalidAccessKeyId", _), ("SignatureDoesNotMatch", _), ("InvalidToken", _), ("InvalidTokenId", _),
+                ("InvalidIdentityToken", _):
+                .badCredentials
+            case ("PermanentRedirect", _), ("AuthorizationHeaderMalformed", _), ("IllegalLocationConstraintException", _), (_, 301):
+                .wrongRegion
+            case ("InvalidObjectState", _): .frozen
+            case (_, 507), ("QuotaExceeded", _), ("XMinioAdminBucketQuotaExceeded", _): .full
+            case (_, 429), ("SlowDown", _), ("SlowDownWrite", _), ("SlowDownRead", _): .busy
+            case (_, 401), (_, 403): .denied
+            case (_, 500...): .serverFailure
+            default: .other
+            }
+        self.init(kind, "status \(status)\(code.isEmpty ? "" : " " + code.prefix(60)): \(message.prefix(200))")
+    }
+}
+
+extension Timestamp {
+    /// Reads a date of HTTP, such as `Sat, 26 Dec 2026 14:42:10 GMT`.
+    package init?(httpDate text: String) {
+        let words = text.split(separator: " ")
+        let months = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"]
+        guard words.count == 6, let month = months.firstIndex(of: String(words[2])).map({ $0 + 1 }),
+            let time = TimeExpression.calendar("\(words[3])-\(month < 10 ? "0" : "")\(month)-\(words[1])T\(words[4])Z")
+        else { return nil }
+        self = time
+    }
+}

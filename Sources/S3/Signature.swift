@@ -1,0 +1,99 @@
+// Signs a request to S3 by Signature Version 4 of AWS.
+
+package import Basics
+import Bytes
+import COpenSsl
+package import Environment
+
+package struct AccessKey: Hashable, Sendable {
+    package var id: String
+    package var secret: String
+    /// Only temporary keys have it.
+    package var token: String?
+
+    package init(id: String, secret: String, token: String? = nil) { (self.id, self.secret, self.token) = (id, secret, token) }
+}
+
+package struct Signature {
+    package static let unsignedPayload = "UNSIGNED-PAYLOAD"
+
+    private let key: AccessKey
+    private let region: String
+    /// `20130524T000000Z`.
+    private let stamp: String
+
+    package init(_ key: AccessKey, region: String, at time: Timestamp) {
+        (self.key, self.region) = (key, region)
+        stamp = TimeExpression.text(time).prefix(19).filter { $0 != "-" && $0 != ":" } + "Z"
+    }
+
+    /// Returns `headers` with those of the signature. Their names are in lower case, and `host` is among them. `path` and `query` are as in the
+    /// address, the query sorted. `payload` is the SHA-256 of the body in hexadecimal digits.
+    package func sign(
+        _ method: String, path: String, query: String, _ headers: [(name: String, value: String)], payload: String
+    ) throws(BucketError) -> [(name: String, value: String)] {
+        let own =
+            [("x-amz-date", stamp), ("x-amz-content-sha256", payload)] + (key.token.map { [("x-amz-security-token", $0)] } ?? [])
+        let signed = (headers + own).sorted { $0.name < $1.name }
+        let names = signed.map(\.name).joined(separator: ";")
+        let request = [method, path, query] + signed.map { "\($0.name):\($0.value)" } + ["", names, payload]
+        let scope = [String(stamp.prefix(8)), region, "s3", "aws4_request"]
+        let digest = try Digest.sha256(ByteSlice(Array(request.joined(separator: "\n").utf8)))
+        let text = ["AWS4-HMAC-SHA256", stamp, scope.joined(separator: "/"), digest].joined(separator: "\n")
+        var secret = Array(("AWS4" + key.secret).utf8)
+        for step in scope + [text] { secret = try Digest.hmac(secret, Array(step.utf8)) }
+        let fields = "Credential=\(key.id)/\(scope.joined(separator: "/")), SignedHeaders=\(names), Signature=\(Digest.hex(secret))"
+        return signed + [("authorization", "AWS4-HMAC-SHA256 " + fields)]
+    }
+
+    /// Escapes all but letters, digits, `-._~` and `kept`.
+    package static func escaped(_ text: String, keeping kept: String = "") -> String {
+        text.utf8.map { byte in
+            let character = Character(Unicode.Scalar(byte))
+            let isPlain = character.isASCII && (character.isLetter || character.isNumber || ("-._~" + kept).contains(character))
+            return isPlain ? String(character) : "%" + Digest.hex([byte]).uppercased()
+        }.joined()
+    }
+
+    /// A query or a form, sorted by its names.
+    static func query(_ pairs: [(name: String, value: String)]) -> String {
+        pairs.sorted { $0.name < $1.name }.map { "\($0.name)=\(escaped($0.value))" }.joined(separator: "&")
+    }
+}
+
+enum Digest {
+    private static let failure = BucketError(.localFailure, "OpenSSL 3 is not installed, or has no MD5 and SHA-256")
+
+    static func hex(_ bytes: [UInt8]) -> String { bytes.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined() }
+
+    static func sha256(_ bytes: ByteSlice) throws(BucketError) -> String {
+        var digest = [UInt8](repeating: 0, count: 32)
+        guard unsafe bytes.withUnsafeBytes({ unsafe martlet_digest(256, $0.baseAddress, $0.count, &digest) }) != 0 else {
+            throw failure
+        }
+        return hex(digest)
+    }
+
+    static func hmac(_ key: [UInt8], _ bytes: [UInt8]) throws(BucketError) -> [UInt8] {
+        var digest = [UInt8](repeating: 0, count: 32)
+        guard unsafe martlet_hmac(256, key, key.count, bytes, bytes.count, &digest) != 0 else { throw failure }
+        return digest
+    }
+
+    /// The value of Content-MD5 for the parts that `next` returns, until it returns an empty one.
+    static func md5(_ next: () throws(BucketError) -> ByteSlice) throws(BucketError) -> String {
+        // Safety: the state is ended once, on each way out.
+        guard let state = unsafe martlet_md5_begin() else { throw failure }
+        var digest = [UInt8](repeating: 0, count: 16)
+        do throws(BucketError) {
+            while case let part = try next(), !part.isEmpty {
+                unsafe part.withUnsafeBytes { unsafe martlet_md5_add(state, $0.baseAddress, $0.count) }
+            }
+        } catch {
+            unsafe martlet_md5_end(state, &digest)
+            throw error
+        }
+        unsafe martlet_md5_end(state, &digest)
+        return Base64.encode(digest)
+    }
+}

@@ -1,0 +1,182 @@
+// Keeps in the bucket what a restore needs besides records. Each broker writes the offsets of its coordinators. One broker writes the
+// descriptions of topics and of the cluster, and purges the objects that topics have given up.
+//
+// A deleted topic is marked, and purged after `martlet.remote.purge.delay.ms`. A topic that the cluster merely does not know is reported, and
+// never purged: old metadata know few topics.
+//
+// Owner: the loop of the `BucketService`.
+
+import Basics
+import Bytes
+import ClusterImage
+import Configuration
+import Controller
+import Environment
+import Log
+import Metadata
+import Operations
+import Replicas
+
+final class Catalog {
+    private typealias Removal = TieringConfiguration.Removal
+
+    private static let clustersKept = 24
+
+    private unowned let service: BucketService
+    private var (describing, saving) = (TieredReplica.Turn(), TieredReplica.Turn())
+    /// Digests of what this process has written, by name.
+    private var written: [String: UInt64] = [:]
+    /// When topics were deleted, as their objects say; nil for one that has no such mark.
+    private var deletionTimes: [Uuid: Timestamp?] = [:]
+    private var lastRound = Instant(nanoseconds: .min)
+    private(set) var unknownCount = 0
+
+    init(_ service: BucketService) { self.service = service }
+
+    private var link: BucketLink { service.link }
+    private var image: ClusterImage { service.context.view.image }
+    private var interval: Duration { service.interval(part: 12, atMost: .seconds(300)) }
+
+    func updateView() {
+        let view = service.context.view
+        guard !view.changed.isEmpty || !view.changes.groups.isEmpty || view.changes.hasClusterSettings else { return }
+        describing.next = min(describing.next, lastRound + min(interval, .seconds(5)))
+    }
+
+    func check() {
+        guard service.ownership.state == .own, link.isReady(.write) || link.isReady(.delete) else { return }
+        if !service.tieredTopics.isEmpty, link.isReady(.write), saving.take(at: service.now) {
+            service.savedOffsets { [self] texts in
+                write(texts) { [self] in saving.end(next: service.now + ($0 ? interval : .seconds(1))) }
+            }
+        }
+        guard service.ownership.isKeeper else {
+            // Another broker writes them meanwhile.
+            if !deletionTimes.isEmpty || written["cluster"] != nil { (written, deletionTimes, unknownCount) = ([:], [:], 0) }
+            return
+        }
+        guard describing.take(at: service.now) else { return }
+        (lastRound, describing.next) = (service.now, service.now + interval)
+        describe { [self] isWritten in
+            removeGivenUp { [self] isDone in
+                describing.end(next: isWritten && isDone ? describing.next : min(describing.next, service.now + .seconds(1)))
+            }
+        }
+    }
+
+    /// Writes the texts that differ from the last ones of their names.
+    private func write(_ texts: [String: String], then: @escaping (Bool) -> Void) {
+        let known = written
+        service.context.runOnPool {
+            texts.map { (name: $0.key, body: ByteSlice(Array($0.value.utf8)), digest: lastingDigest($0.value.utf8)) }
+                .filter { known[$0.name] != $0.digest }.sorted { $0.name < $1.name }
+        } then: { [self] changed in
+            func next(_ index: Int) {
+                guard index < changed.count else { return then(true) }
+                let (name, body, digest) = changed[index]
+                let key = name == "cluster" ? ObjectFolder.cluster(at: service.context.node.wallClock) : name
+                link.send(.put(key, body)) { [self] isWritten in
+                    written[name] = isWritten ? digest : nil
+                    if isWritten { next(index + 1) } else { then(false) }
+                }
+            }
+            next(0)
+        }
+    }
+
+    private func describe(then: @escaping (Bool) -> Void) {
+        guard link.isReady(.write) else { return then(false) }
+        let (image, before) = (image, written["cluster"])
+        service.context.runOnPool({ ClusterDescription(image).texts }) { [self] texts in
+            written = written.filter { texts[$0.key] != nil || !$0.key.hasPrefix("topics/") }
+            write(texts) { [self] isWritten in
+                guard isWritten, written["cluster"] != before else { return then(isWritten) }
+                link.list("cluster/", read: { name, _ in BucketRequest.delete("cluster/" + name) }) { [self] all in
+                    link.send(all: (all ?? []).dropLast(Catalog.clustersKept), then: then)
+                }
+            }
+        }
+    }
+
+    // MARK: Deleted topics
+
+    private func removal(of id: Uuid) -> Removal? {
+        image.configuration(.broker, "")[TieringConfiguration.removalPrefix + "\(id)"].flatMap(Removal.init)
+    }
+
+    /// `then` learns whether nothing is left to do for now.
+    private func removeGivenUp(then: @escaping (Bool) -> Void) {
+        guard link.isReady(.list), link.isReady(.delete) else { return then(false) }
+        link.list("topics/", read: { name, _ in Uuid(String(name)) }) { [self] listed in
+            guard let listed else { return then(false) }
+            let (image, prefix) = (image, TieringConfiguration.removalPrefix)
+            let used = service.tieredTopics.compactMap { id in
+                image.topics[id].flatMap { TieringConfiguration.id(image.configuration(.topic, $0.name), id) }
+            }
+            let removed = image.configuration(.broker, "").keys.filter { $0.hasPrefix(prefix) }.compactMap {
+                Uuid(String($0.dropFirst(prefix.count)))
+            }
+            let ids = Set(listed + removed).subtracting(used)
+            deletionTimes = deletionTimes.filter { ids.contains($0.key) }
+            var (rest, isDone) = (ids.sorted(), true)
+            func next() {
+                guard let id = rest.popLast() else {
+                    unknownCount = deletionTimes.count { $0.value == nil && removal(of: $0.key) == nil }
+                    return then(isDone)
+                }
+                step(id) { [self] in
+                    isDone = isDone && $0
+                    service.context.loop.runNext(next)
+                }
+            }
+            next()
+        }
+    }
+
+    /// Takes the next step for objects that no topic has.
+    private func step(_ id: Uuid, then: @escaping (Bool) -> Void) {
+        guard removal(of: id) != .purging else { return purge(id, then: then) }
+        guard let known = deletionTimes[id], known != nil || removal(of: id) == nil else { return mark(id, then: then) }
+        let delay = service.duration("martlet.remote.purge.delay.ms").wholeMilliseconds
+        guard let time = known, service.local.maintenance.time().milliseconds - delay >= time.milliseconds else {
+            return then(true)
+        }
+        // The controller refuses this if a restore has taken the objects.
+        service.changeCluster(TieringConfiguration.removalPrefix + "\(id)", .set, Removal.purging.rawValue) { _ in then(false) }
+    }
+
+    /// Reads when a topic was deleted, and writes the present time there if the metadata say that it was.
+    private func mark(_ id: Uuid, then: @escaping (Bool) -> Void) {
+        link.send(.get("topics/\(id)"), expecting: [.notFound], read: \.body) { [self] result in
+            if case .failure(let error) = result, error.kind != .notFound { return then(false) }
+            let description = (try? result.get()).flatMap { try? JsonReader.read($0) }
+            let time = description?["deleted"]?.integer.map { Timestamp(milliseconds: $0) }
+            guard time == nil, removal(of: id) == .kept else {
+                deletionTimes[id] = .some(time)
+                return then(time == nil)
+            }
+            var fields: [(String, Json)] = [("deleted", .int(service.local.maintenance.time().milliseconds))]
+            if case .object(let others)? = description { fields += others.map { ($0.name, Json($0.value)) } }
+            link.send(.put("topics/\(id)", ByteSlice(Array(Json.object(fields).text.utf8)))) { [self] _ in
+                deletionTimes[id] = nil
+                then(false)
+            }
+        }
+    }
+
+    /// Deletes a thousand objects. When two lists find none, the topic is forgotten.
+    private func purge(_ id: Uuid, folders: ArraySlice<String> = ["log", "facts"], then: @escaping (Bool) -> Void) {
+        guard let folder = folders.first.map({ "\($0)/\(id)/" }) else {
+            return link.send(.delete("topics/\(id)")) { [self] isDeleted in
+                guard isDeleted else { return then(false) }
+                service.context.logger.info("bucket", "deleted the objects that a topic has given up", [("id", "\(id)")])
+                service.changeCluster(TieringConfiguration.removalPrefix + "\(id)", .delete, nil, then: then)
+            }
+        }
+        link.list(folder, countMax: 1, read: { name, _ in BucketRequest.delete(folder + name) }) { [self] found in
+            guard let found else { return then(false) }
+            guard !found.isEmpty else { return purge(id, folders: folders.dropFirst(), then: then) }
+            link.send(all: found[...]) { _ in then(false) }
+        }
+    }
+}

@@ -1,0 +1,90 @@
+// Deletes the objects below the log start offset, once all in-sync replicas have that offset: else the next leader could lack records that it
+// believes to have.
+//
+// Order: a mark of the log start offset, if no object begins there, so that a restore brings no deleted records back; the batches; the facts,
+// with those that uploads have left behind.
+//
+// Owner: the loop of the `BucketService`.
+
+import Basics
+import Bytes
+import Environment
+import Log
+import Monitoring
+import Operations
+import Replication
+import Synchronization
+
+final class Deletions {
+    private static let runningMax = 4
+    private static let objectsAtOnce = 100
+
+    private unowned let service: BucketService
+    private var due = Line<TieredReplica>()
+    private var runningCount = 0
+
+    init(_ service: BucketService) { self.service = service }
+
+    private var link: BucketLink { service.link }
+
+    func visit(_ entry: TieredReplica) {
+        let (list, missing) = entry.remote.state.withLock { ($0.list, $0.missing) }
+        guard let list else { return }
+        let start = entry.log.startOffset
+        let deleted = list.objects(below: start)
+        (entry.sizes.objects, entry.sizes.deletedObjects) = (list.count, deleted.count)
+        entry.sizes.deletedBytes = deleted.reduce(0) { $0 + $1.size }
+        entry.sizes.missing = missing.reduce(0) { $0 + Int(max(0, $1.upperBound - max($1.lowerBound, start))) }
+        guard !deleted.isEmpty || needsMark(start, list, entry) && entry.nextStartMark <= service.now else { return }
+        if entry.deleting.take(at: service.now) { due.append(entry) }
+    }
+
+    private func needsMark(_ start: Offset, _ list: ObjectList, _ entry: TieredReplica) -> Bool {
+        start > entry.startMarks.last ?? .zero && list.object(holding: start)?.name.base != start
+    }
+
+    func begin() {
+        while runningCount < Deletions.runningMax, link.isReady(.delete), service.ownership.state == .own, let entry = due.next() {
+            guard entry.isCurrent, let list = entry.remote.list, let leader = entry.replica.leader else { continue }
+            let start = leader.confirmedStart(localStart: entry.log.startOffset)
+            runningCount += 1
+            mark(start, list, entry) { [self] in
+                delete(Array(list.objects(below: start).prefix(Deletions.objectsAtOnce)), below: start, entry)
+            }
+        }
+    }
+
+    /// Deletions go on without the mark: they may be what a full store needs.
+    private func mark(_ start: Offset, _ list: ObjectList, _ entry: TieredReplica, then: @escaping () -> Void) {
+        guard needsMark(start, list, entry), link.isReady(.write) else { return then() }
+        entry.nextStartMark = service.now + service.interval(part: 60, atMost: .seconds(60))
+        link.send(.put(entry.remote.folder.start(start), .empty), for: entry.topic) { isWritten in
+            if isWritten { entry.startMarks.append(start) }
+            then()
+        }
+    }
+
+    private func delete(_ objects: [ObjectList.Object], below start: Offset, _ entry: TieredReplica) {
+        let (folder, names) = (entry.remote.folder, objects.map(\.name))
+        let marks = entry.startMarks.dropLast()
+        let requests = names.map { BucketRequest.delete(folder.log($0)) } + marks.map { .delete(folder.start($0)) }
+        link.send(all: requests[...], for: entry.topic) { [self] isDone in
+            guard isDone else { return finish(entry) }
+            entry.startMarks.removeAll(where: marks.contains)
+            guard !names.isEmpty else { return finish(entry) }
+            link.list(folder.facts, for: entry.topic, countMax: 1, read: { name, _ in ObjectName(name) }) { [self] facts in
+                let requests = (facts ?? []).filter { $0.end <= start }.map { BucketRequest.delete(folder.facts($0)) }
+                link.send(all: requests[...], for: entry.topic) { [self] isDone in
+                    if isDone, facts != nil { entry.remote.state.withLock { $0.list?.remove(Set(names)) } }
+                    finish(entry)
+                }
+            }
+        }
+    }
+
+    private func finish(_ entry: TieredReplica) {
+        runningCount -= 1
+        entry.deleting.end(next: service.now + .milliseconds(500))
+        if due.count > 0 { service.context.loop.runNext { [weak self] in self?.begin() } }
+    }
+}

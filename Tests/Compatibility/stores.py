@@ -1,0 +1,232 @@
+"""Object stores on loopback for the tests: SeaweedFS and MinIO where they are installed, and one in this process that fails on demand."""
+import base64
+import collections
+import datetime
+import email.utils
+import hashlib
+import hmac
+import http.client
+import http.server
+import json
+import os
+import re
+import shutil
+import ssl
+import subprocess
+import threading
+import time
+import urllib.parse
+
+from conftest import ROOT, free_port, until
+
+KEY, SECRET, BUCKET = "test-key", "test-secret-0123456789", "segments"
+PROGRAMS = {"seaweedfs": "weed", "minio": "minio"}
+
+
+def signature(secret, method, target, headers, names, scope):
+    """Signature Version 4. `headers` has its names in lower case."""
+    path, _, query = target.partition("?")
+    pairs = sorted((name, urllib.parse.quote(value, safe="")) for name, value in urllib.parse.parse_qsl(query, keep_blank_values=True))
+    lines = [method, path, "&".join(f"{name}={value}" for name, value in pairs), *(f"{name}:{headers[name]}" for name in names)]
+    request = "\n".join([*lines, "", ";".join(names), headers["x-amz-content-sha256"]])
+    key = f"AWS4{secret}".encode()
+    for part in scope.split("/"):
+        key = hmac.digest(key, part.encode(), "sha256")
+    text = f"AWS4-HMAC-SHA256\n{headers['x-amz-date']}\n{scope}\n{hashlib.sha256(request.encode()).hexdigest()}"
+    return hmac.new(key, text.encode(), "sha256").hexdigest()
+
+
+class Store:
+    """What tests do with any store."""
+
+    port = 0
+    scheme = "http"
+
+    @property
+    def settings(self):
+        return ["remote.log.storage.system.enable=true", f"rsm.config.storage.s3.bucket.name={BUCKET}",
+                f"rsm.config.storage.s3.endpoint.url={self.scheme}://127.0.0.1:{self.port}"]
+
+    def ask(self, method, target):
+        stamp = datetime.datetime.now(datetime.UTC).strftime("%Y%m%dT%H%M%SZ")
+        headers = {"host": f"127.0.0.1:{self.port}", "x-amz-content-sha256": hashlib.sha256().hexdigest(), "x-amz-date": stamp}
+        scope = f"{stamp[:8]}/us-east-1/s3/aws4_request"
+        signed = signature(SECRET, method, target, headers, list(headers), scope)
+        headers["authorization"] = f"AWS4-HMAC-SHA256 Credential={KEY}/{scope}, SignedHeaders={';'.join(headers)}, Signature={signed}"
+        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=60)
+        try:
+            connection.request(method, target, headers=headers)
+            response = connection.getresponse()
+            return response.status, response.read().decode()
+        except OSError:
+            return 0, ""
+        finally:
+            connection.close()
+
+    def names(self, part=""):
+        """The names that have `part`."""
+        found = []
+        while True:
+            after = f"&start-after={urllib.parse.quote(found[-1], safe='')}" if found else ""
+            status, page = self.ask("GET", f"/{BUCKET}?list-type=2{after}")
+            assert status == 200, page
+            found += re.findall("<Key>(.*?)</Key>", page)
+            if "<IsTruncated>true" not in page:
+                return [name for name in found if part in name]
+
+
+class RealStore(Store):
+    def __init__(self, kind, folder):
+        self.port = free_port()
+        (folder / "data").mkdir(parents=True)
+        program = RealStore.program(kind)
+        if kind == "minio":
+            words = ["server", "--quiet", "--certs-dir", folder / "certs", "--address", f"127.0.0.1:{self.port}", folder / "data"]
+        else:
+            user = {"name": "broker", "credentials": [{"accessKey": KEY, "secretKey": SECRET}], "actions": ["Admin"]}
+            (folder / "users.json").write_text(json.dumps({"identities": [user]}))
+            words = ["server", f"-dir={folder}/data", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false", "-filer", "-s3",
+                     f"-s3.config={folder}/users.json", f"-s3.port={self.port}", "-s3.port.iceberg=0", "-volume.max=100",
+                     "-master.volumeSizeLimitMB=1000", "-volume.minFreeSpace=0"]
+            ports = ["master.port", "volume.port", "filer.port"]
+            words += [f"-{name}={free_port()}" for name in [*ports, *(f"{name}.grpc" for name in [*ports, "s3.port"])]]
+        variables = {"HOME": str(folder), "MINIO_ROOT_USER": KEY, "MINIO_ROOT_PASSWORD": SECRET, "MINIO_UPDATE": "off",
+                     "MINIO_BROWSER": "off", "PATH": os.environ["PATH"]}
+        self.process = subprocess.Popen([program, *words], env=variables, stdin=subprocess.DEVNULL, stdout=open(folder / "log", "wb"),
+                                        stderr=subprocess.STDOUT)
+
+        def serves():
+            assert self.process.poll() is None, (folder / "log").read_text()
+            time.sleep(0.1)
+            return self.ask("PUT", f"/{BUCKET}")[0] in (200, 409)
+        try:
+            until(serves, 180, f"{kind} does not serve")
+        except BaseException:
+            self.close()
+            raise
+
+    @staticmethod
+    def program(kind):
+        """Nil if it is not installed."""
+        return shutil.which(PROGRAMS[kind], path=f"{ROOT}/.venv/stores/bin:{os.environ['PATH']}")
+
+    def close(self):
+        self.process.kill()
+        self.process.wait()
+
+
+class FaultyStore(Store):
+    """Checks signatures and digests as S3 does. `fault` gets method and name, and may return a status with its code, or `drop`."""
+
+    def __init__(self, certificate=None):
+        self.objects, self.secrets, self.tokens = {}, {KEY: SECRET}, {}
+        self.fault = lambda method, name: None
+        self.clock = 0
+        self.counts = collections.Counter()
+        self.lock = threading.Lock()
+        self.pages = {}
+        self.server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), type("Own", (Handler,), {"store": self}), bind_and_activate=False)
+        self.server.request_queue_size = 128
+        self.server.server_bind()
+        self.server.server_activate()
+        self.server.handle_error = lambda *_: None
+        if certificate:
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            context.load_cert_chain(*certificate)
+            self.server.socket, self.scheme = context.wrap_socket(self.server.socket, server_side=True), "https"
+        self.port = self.server.server_address[1]
+        threading.Thread(target=self.server.serve_forever, args=(0.05,), daemon=True).start()
+
+    def names(self, part=""):
+        with self.lock:
+            return sorted(name for name in self.objects if part in name)
+
+    def close(self):
+        self.server.shutdown()
+        self.server.server_close()
+
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
+    store: FaultyStore
+
+    def log_message(self, *_):
+        pass
+
+    def date_time_string(self, timestamp=None):
+        return email.utils.formatdate(time.time() + self.store.clock, usegmt=True)
+
+    def serve(self):
+        size = int(self.headers.get("content-length", 0))
+        body, (path, _, query) = self.rfile.read(size), self.path.partition("?")
+        name = urllib.parse.unquote(path.removeprefix(f"/{BUCKET}").removeprefix("/"))
+        if page := self.store.pages.get(path):
+            answer = page(self.headers, body)
+        else:
+            answer = self.store.fault(self.command, name) or self.refusal(path, body)
+        if answer == "drop" or len(body) < size:
+            self.close_connection = True
+            return
+        if not answer:
+            with self.store.lock:
+                self.store.counts[self.command, name] += 1
+                answer = self.perform(name, dict(urllib.parse.parse_qsl(query)), body)
+        status, content, *headers = answer
+        content = f"<Error><Code>{content}</Code><Message>no</Message></Error>".encode() if isinstance(content, str) else content
+        self.send_response(status)
+        for header in [("content-length", len(content)), *headers]:
+            self.send_header(*header)
+        self.end_headers()
+        self.wfile.write(content)
+
+    do_GET = do_PUT = do_POST = do_DELETE = serve
+
+    def refusal(self, path, body):
+        headers = {name.lower(): value for name, value in self.headers.items()}
+        key, scope, names, signed = re.fullmatch(
+            r"AWS4-HMAC-SHA256 Credential=(.*?)/(.*), SignedHeaders=(.*), Signature=(.*)", headers["authorization"]).groups()
+        sent = datetime.datetime.strptime(headers["x-amz-date"], "%Y%m%dT%H%M%S%z").timestamp()
+        if abs(sent - time.time() - self.store.clock) > 900:
+            return 403, "RequestTimeTooSkewed"
+        if key not in self.store.secrets or headers.get("x-amz-security-token") != self.store.tokens.get(key):
+            return 403, "InvalidAccessKeyId"
+        if self.store.secrets[key] is None:
+            return 400, "ExpiredToken"
+        if signed != signature(self.store.secrets[key], self.command, self.path, headers, names.split(";"), scope):
+            return 403, "SignatureDoesNotMatch"
+        if path.split("/")[1] != BUCKET:
+            return 404, "NoSuchBucket"
+        if self.command == "PUT" and headers["content-md5"] != base64.b64encode(hashlib.md5(body).digest()).decode():
+            return 400, "BadDigest"
+        return None
+
+    def perform(self, name, query, body):
+        objects = self.store.objects
+        if not name:
+            return 200, self.listing(query.get("prefix", ""), query.get("start-after", ""), "delimiter" in query)
+        tag = f'"{hashlib.md5(objects[name]).hexdigest()}"' if name in objects and name.endswith("owner") else '"other"'
+        if self.command == "PUT":
+            if self.headers.get("if-match", tag) != tag or "if-none-match" in self.headers and name in objects:
+                return 412, "PreconditionFailed"
+            objects[name] = body
+            return 200, b""
+        if self.command == "DELETE":
+            objects.pop(name, None)
+            return 204, b""
+        if name not in objects:
+            return 404, "NoSuchKey"
+        if span := re.fullmatch(r"bytes=(\d+)-(\d+)", self.headers.get("range", "")):
+            return 206, objects[name][int(span[1]):int(span[2]) + 1]
+        return 200, objects[name], ("etag", tag)
+
+    def listing(self, prefix, after, by_folders):
+        names = sorted(name for name in self.store.objects if name.startswith(prefix) and name > after)
+        if by_folders:
+            folders = sorted({prefix + name.removeprefix(prefix).split("/")[0] for name in names})
+            entries = [f"<CommonPrefixes><Prefix>{folder}/</Prefix></CommonPrefixes>" for folder in folders]
+        else:
+            entries = [f"<Contents><Key>{name}</Key><Size>{len(self.store.objects[name])}</Size></Contents>" for name in names]
+        # Short pages, so that every list has several.
+        more = str(len(entries) > 10).lower()
+        return f"<ListBucketResult><IsTruncated>{more}</IsTruncated>{''.join(entries[:10])}</ListBucketResult>".encode()

@@ -1,0 +1,364 @@
+"""Topics whose records are copied to a bucket: reads, deletions and restores with kcat and confluent-kafka, on one node and on three."""
+import json
+import os
+import shutil
+import socket
+import struct
+import subprocess
+import time
+
+import pytest
+from admin_listener import SETTING, admin_port, ask
+from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient
+from conftest import BINARY, free_port, until
+from share_groups import SETTINGS, martlet, share_consumer
+from stores import KEY, PROGRAMS, SECRET, FaultyStore, RealStore
+from test_queues import take
+from test_quorum import cluster, make_node  # noqa: F401
+
+# ruff: noqa: F811
+CLUSTER = "5L6g3nShT-eMCtK--X86sw"
+QUICK = ["martlet.remote.roll.ms=1500", "martlet.remote.piece.bytes=8000", "log.retention.check.interval.ms=200",
+         "remote.log.manager.task.retry.backoff.ms=50", "remote.log.manager.task.retry.backoff.max.ms=200",
+         "offsets.topic.num.partitions=2", "transaction.state.log.num.partitions=1", "share.coordinator.state.topic.num.partitions=1"]
+
+
+@pytest.fixture(autouse=True)
+def key(monkeypatch, tmp_path):
+    """Brokers find the key of the tests, and none of whoever runs them."""
+    for name in [name for name in os.environ if name.startswith("AWS_") or name.lower().endswith("_proxy")]:
+        monkeypatch.delenv(name)
+    for name, value in {"AWS_ACCESS_KEY_ID": KEY, "AWS_SECRET_ACCESS_KEY": SECRET, "HOME": str(tmp_path)}.items():
+        monkeypatch.setenv(name, value)
+
+
+@pytest.fixture
+def store():
+    made = FaultyStore()
+    yield made
+    made.close()
+
+
+@pytest.fixture
+def make_tiered(make_broker_on, tmp_path):
+    def make(store, *settings, folder="one", cluster=CLUSTER):
+        (tmp_path / folder).mkdir(exist_ok=True)
+        return make_broker_on(tmp_path / folder / "data", f"cluster.id={cluster}", SETTING, *store.settings, *QUICK, *SETTINGS, *settings)
+    return make
+
+
+@pytest.fixture
+def node(make_tiered, store):
+    return make_tiered(store)
+
+
+def create(node, topic, *options):
+    settings = ["remote.storage.enable=true", "local.retention.ms=1", "internal.segment.bytes=30000"]
+    martlet(node, "topic", "create", topic, *(word for setting in settings for word in ("-c", setting)), *options)
+
+
+def value(number):
+    return f"{number:06}" + "x" * 194
+
+
+def send(node, topic, numbers, first_time=None, **settings):
+    producer = Producer({"bootstrap.servers": node.address, "batch.num.messages": 10, "enable.idempotence": True, "log_level": 0, **settings})
+    errors = []
+    for number in numbers:
+        producer.produce(topic, value(number), partition=0, timestamp=first_time + number if first_time else 0,
+                         on_delivery=lambda error, _: error and errors.append(error))
+    assert producer.flush(120) == 0 and not errors
+
+
+def reader(node, topic, *options):
+    """An offset that is out of range ends it with an error."""
+    words = ["kcat", "-C", "-b", node.address, "-t", topic, "-p", "0", "-e", "-q", "-X", "auto.offset.reset=error", *options]
+    return subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+
+
+def numbers(process):
+    text, errors = process.communicate(timeout=120)
+    assert process.returncode == 0, errors
+    assert all(line == value(int(line[:6])) for line in text.split())
+    return [int(line[:6]) for line in text.split()]
+
+
+def read(node, topic, *options):
+    return numbers(reader(node, topic, *options))
+
+
+def offset(node, topic, what):
+    """-1 end, -2 start, -3 greatest time, -4 local start, -5 last uploaded, -6 first pending, or a time. None after an error."""
+    code, found = raw_offset(node, topic, what)
+    return None if code else found
+
+
+def raw_offset(node, topic, what):
+    name = topic.encode()
+    head = struct.pack(">hhih", 2, 11, 1, -1) + b"\0"
+    body = struct.pack(">ibBB", -1, 0, 2, len(name) + 1) + name + struct.pack(">BiiqBBiB", 2, 0, -1, what, 0, 0, 60_000, 0)
+    with socket.create_connection(("127.0.0.1", int(node.address.split(":")[1])), timeout=120) as connection:
+        connection.sendall(struct.pack(">i", len(head + body)) + head + body)
+        stream = connection.makefile("rb")
+        response = stream.read(struct.unpack(">i", stream.read(4))[0])
+    code, _, found = struct.unpack_from(">hqq", response, 5 + 4 + 2 + len(name) + 1 + 4)
+    return code, found
+
+
+def leave_disk(node, topic):
+    """Waits until the bucket alone has the records."""
+    until(lambda: (end := offset(node, topic, -1)) and offset(node, topic, -4) == end, what="the records stay on the disk")
+
+
+def metric(node, name, path="/metrics"):
+    lines = ask(admin_port(node), path)[2].decode().splitlines()
+    return sum(float(line.rsplit(" ", 1)[1]) for line in lines if line.startswith(name))
+
+
+def restart(node, how="stop"):
+    getattr(node, how)()
+    # The admin listener gets another port.
+    node.log.write_text("")
+    node.start()
+
+
+@pytest.mark.parametrize("kind", PROGRAMS)
+def test_records_go_to_a_real_store_and_come_back_after_kills_and_a_lost_folder(kind, make_tiered, tmp_path):
+    if not RealStore.program(kind):
+        pytest.skip(f"{kind} is not installed: make install gets it with micromamba")
+    store = RealStore(kind, tmp_path / "store")
+    try:
+        node = make_tiered(store, "rsm.config.key.prefix=brokers/")
+        create(node, "t")
+        for first in range(0, 1500, 500):
+            send(node, "t", range(first, first + 500))
+            restart(node, "kill")
+        leave_disk(node, "t")
+        assert read(node, "t") == list(range(1500))
+        until(lambda: store.names(f"brokers/{CLUSTER}/topics/") and store.names("/cluster/"))
+        node.kill()
+        node = make_tiered(store, "rsm.config.key.prefix=brokers/", "martlet.remote.purge.delay.ms=0", folder="two")
+        martlet(node, "cluster", "restore", "-y")
+        assert read(node, "t") == list(range(1500))
+        martlet(node, "topic", "delete", "t", "-y")
+        until(lambda: not store.names("/log/") and not store.names("/facts/") and not store.names("/topics/"))
+    finally:
+        store.close()
+
+
+def test_offsets_times_and_metrics_are_those_of_kafka(node, store):
+    create(node, "t")
+    assert [until(lambda: [offset(node, "t", -4)] == [0]), offset(node, "t", -5), offset(node, "t", -6)] == [True, -1, 0]
+    first = int(time.time() * 1000) - 60_000
+    send(node, "t", range(1000), first)
+    leave_disk(node, "t")
+    assert [offset(node, "t", what) for what in (-2, -4, -5, -6, -1)] == [0, 1000, 999, 1000, 1000]
+    restart(node)
+    for number in [0, 1, 333, 777, 999]:
+        assert until(lambda: (found := offset(node, "t", first + number)) is not None and [found]) == [number]  # noqa: B023
+    assert [offset(node, "t", first + 1000), offset(node, "t", -3)] == [-1, 999]
+    assert read(node, "t", "-o", f"s@{first + 990}") == list(range(990, 1000))
+    readers = [reader(node, "t") for _ in range(5)]
+    assert [numbers(one) for one in readers] == [list(range(1000))] * 5
+    size = sum(len(store.objects[name]) for name in store.names("/log/"))
+    # Each piece has come once.
+    assert metric(node, 'kafka_server_brokertopicmetrics_remotefetchbytes_total{topic="t"}', "/metrics/kafka") == size
+    until(lambda: metric(node, "kafka_server_brokertopicmetrics_remotelogsizebytes", "/metrics/kafka") == size)
+    node.stop()
+    assert subprocess.run([BINARY, "log", "verify", node.folder], capture_output=True).returncode == 0
+
+
+def test_readers_of_committed_records_and_share_groups_read_from_the_bucket(node):
+    create(node, "t")
+    producers = [Producer({"bootstrap.servers": node.address, "transactional.id": name, "batch.num.messages": 10}) for name in "ab"]
+    for producer in producers:
+        producer.init_transactions(60)
+    # One transaction spans many objects, and is aborted after the other's.
+    producers[1].begin_transaction()
+    for turn in range(6):
+        producers[0].begin_transaction()
+        for number in range(turn * 100, turn * 100 + 100):
+            producers[0].produce("t", value(number), partition=0)
+            producers[1].produce("t", value(900_000), partition=0)
+        assert [producer.flush(60) for producer in producers] == [0, 0]
+        (producers[0].abort_transaction if turn % 2 else producers[0].commit_transaction)(60)
+    assert offset(node, "t", -5) < 100
+    producers[1].abort_transaction(60)
+    send(node, "t", [600])
+    leave_disk(node, "t")
+    committed = [number for number in range(601) if number // 100 % 2 == 0]
+    assert read(node, "t", "-X", "isolation.level=read_committed") == committed
+    assert len(read(node, "t", "-X", "isolation.level=read_uncommitted")) == 1201
+    restart(node)
+    martlet(node, "group", "set", "g", "share.auto.offset.reset=by_duration:PT1H", "share.isolation.level=read_committed")
+    consumer = share_consumer(node.address, "g", "t", max_poll_records=500)
+    assert sorted(int(text[:6]) for text in take(consumer, len(committed))) == committed
+    consumer.close()
+
+
+def test_deleted_records_retention_and_the_switches_empty_the_bucket(node, store):
+    create(node, "t")
+    send(node, "t", range(1000))
+    leave_disk(node, "t")
+    martlet(node, "topic", "delete-records", "t", "--offset", "333", "--execute")
+    until(lambda: all(int(name.split("/")[-1][21:41]) > 333 for name in store.names(".log")) and store.names("start-00000000000000000333"))
+    assert read(node, "t") == list(range(333, 1000))
+    martlet(node, "topic", "set", "t", "retention.bytes=60000", "-y")
+    until(lambda: offset(node, "t", -2) > 500 and len(store.names("/facts/")) == len(store.names(".log")) <= 4)
+    assert 500 < read(node, "t")[0] <= 1000 - 60000 // 220
+
+    def refused(*settings):
+        return martlet(node, "topic", "set", "t", *settings, "-y", check=False).stderr
+    assert "remote.log.delete.on.disable=true" in refused("remote.storage.enable=false")
+    assert "local.retention.ms=-2" in refused("remote.log.copy.disable=true")
+    assert "compacted" in refused("cleanup.policy=compact")
+    assert "expected 0 to retention.bytes" in refused("local.retention.bytes=60001")
+    assert "brokers keep it" in refused(f"martlet.remote.id={CLUSTER}")
+    martlet(node, "topic", "set", "t", "remote.log.copy.disable=true", "local.retention.ms=-2", "retention.bytes=-1")
+    start = offset(node, "t", -2)
+    send(node, "t", range(1000, 1400))
+    assert read(node, "t") == list(range(start, 1400)) and offset(node, "t", -5) == 999
+    martlet(node, "topic", "set", "t", "remote.storage.enable=false", "remote.log.delete.on.disable=true")
+    until(lambda: offset(node, "t", -2) == 1000 and not store.names("/log/") and not store.names("/facts/"))
+    martlet(node, "topic", "set", "t", "remote.storage.enable=true", "remote.log.copy.disable=false", "local.retention.ms=1")
+    leave_disk(node, "t")
+    restart(node, "kill")
+    assert read(node, "t") == list(range(1000, 1400))
+    martlet(node, "topic", "set", "t", "retention.ms=1", "-y")
+    until(lambda: offset(node, "t", -2) == 1400 and not store.names(".log") and not store.names("/facts/"))
+
+
+def test_a_deleted_topic_comes_back_without_its_deleted_records(node, store):
+    create(node, "t", "-p", "2")
+    send(node, "t", range(500))
+    leave_disk(node, "t")
+    martlet(node, "topic", "delete-records", "t", "--offset", "55", "-p", "0", "--execute")
+    until(lambda: store.names("/start-") and store.names("/topics/"))
+    assert "nothing is to restore" in martlet(node, "topic", "restore", "t", "-y", check=False).stderr
+    martlet(node, "topic", "delete", "t", "-y")
+    until(lambda: json.loads(martlet(node, "topic", "restore", "-o", "json").stdout)[0]["state"] == "deleted")
+    create(node, "t")
+    assert "--as NAME" in martlet(node, "topic", "restore", "t", "-y", check=False).stderr
+    assert martlet(node, "topic", "restore", "other", check=False).returncode == 3
+    plan = martlet(node, "topic", "restore", "t", "--as", "old", "--dry-run").stdout
+    assert "old: 2 partitions, 445 records" in plan and "Does not come back" in plan
+    martlet(node, "topic", "restore", "t", "--as", "old", "-y")
+    martlet(node, "cluster", "set", "martlet.remote.purge.delay.ms=0")
+    send(node, "old", range(500, 700))
+    leave_disk(node, "old")
+    assert read(node, "old") == list(range(55, 700)) and read(node, "t") == []
+
+
+def test_a_lost_cluster_comes_back_with_its_settings_and_offsets(node, store, make_tiered):
+    create(node, "t")
+    martlet(node, "topic", "create", "plain", "-p", "3", "-c", "retention.ms=12345678")
+    martlet(node, "queue", "create", "jobs")
+    martlet(node, "topic", "set", "queue.jobs", "remote.storage.enable=true")
+    martlet(node, "cluster", "set", "message.max.bytes=2000000")
+    martlet(node, "quota", "set", "--client-id", "greedy", "producer_byte_rate=1000000")
+    for topic in ["t", "queue.jobs"]:
+        send(node, topic, range(30))
+    worker = share_consumer(node.address, "queue.jobs", "queue.jobs")
+    done = len(take(worker, 10))
+    worker.close()
+    leave_disk(node, "t")
+    until(lambda: offset(node, "queue.jobs", -5) == 29)
+    # Records that the bucket never gets, and a group that has read them.
+    store.fault = lambda method, name: (507, "Full") if method == "PUT" and "/facts/" in name else None
+    for group, position in [("early", 7), ("late", 35)]:
+        consumer = Consumer({"bootstrap.servers": node.address, "group.id": group})
+        until(lambda: commit(consumer, position))  # noqa: B023
+        consumer.close()
+    saved = [b'["early","t",0,7]', b'["late","t",0,35]', f'["queue.jobs","queue.jobs",0,{done}]'.encode(), b"greedy", b"12345678"]
+    until(lambda: all(any(part in store.objects.get(name, b"") for name in store.names()) for part in saved))
+    send(node, "t", range(30, 40))
+    node.kill()
+    store.fault = lambda *_: None
+
+    stranger = make_tiered(store, folder="stranger", cluster="AAAAAAAAAAAAAAAAAAAAAw")
+    assert f"cluster.id={CLUSTER}" in martlet(stranger, "cluster", "restore", "-y", check=False).stderr
+    node = make_tiered(store, folder="two")
+    plan = martlet(node, "cluster", "restore", "-y").stdout
+    assert "t: 1 partition, 30 records" in plan and "created empty: plain" in plan.split("Does not come back")[1]
+    assert read(node, "t") == list(range(30))
+    for group, position in [("early", 7), ("late", 30)]:
+        consumer = Consumer({"bootstrap.servers": node.address, "group.id": group})
+        assert consumer.committed([TopicPartition("t", 0)], 60)[0].offset == position
+        consumer.close()
+    worker = share_consumer(node.address, "queue.jobs", "queue.jobs")
+    assert [int(text[:6]) for text in take(worker, 30 - done)] == list(range(done, 30))
+    worker.close()
+    assert "12345678" in martlet(node, "topic", "settings", "plain", "-o", "json").stdout
+    assert "2000000" in martlet(node, "cluster", "settings", "-o", "json").stdout and "greedy" in martlet(node, "quota", "list").stdout
+    send(node, "t", range(30, 60))
+    leave_disk(node, "t")
+    assert read(node, "t") == list(range(60))
+    assert "owns the bucket already" in martlet(node, "cluster", "restore", "-y", check=False).stderr
+
+
+def commit(consumer, position):
+    try:
+        return consumer.commit(offsets=[TopicPartition("t", 0, position)], asynchronous=False)
+    except KafkaException:
+        return None
+
+
+def test_a_replica_moves_to_another_log_directory_with_its_history(make_tiered, store, tmp_path):
+    folders = [tmp_path / "one" / name for name in ("data", "more")]
+    node = make_tiered(store, f"log.dirs={folders[0]},{folders[1]}")
+    create(node, "t")
+    send(node, "t", range(500))
+    leave_disk(node, "t")
+    target = next(folder for folder in folders if not (folder / "t-0").exists())
+    (tmp_path / "plan.json").write_text(json.dumps(
+        {"version": 1, "partitions": [{"topic": "t", "partition": 0, "replicas": [1], "log_dirs": [str(target)]}]}))
+    martlet(node, "cluster", "reassign", "--execute", "--reassignment-json-file", str(tmp_path / "plan.json"))
+    until((target / "t-0").exists)
+    send(node, "t", range(500, 510))
+    restart(node, "kill")
+    assert read(node, "t") == list(range(510))
+
+
+def test_three_nodes_lose_leaders_and_disks(make_node, store):
+    controller = free_port()
+    settings = dict(setting.split("=") for setting in store.settings + QUICK)
+    settings |= {"controller.quorum.voters": f"1@127.0.0.1:{controller}", "broker.session.timeout.ms": 20_000}
+    nodes = [make_node(port, **settings) for port in [controller, None, None]]
+    for node in nodes:
+        node.start()
+    first = nodes[0]
+    until(lambda: all(" broker started " in node.log.read_text() for node in nodes))
+    until(lambda: martlet(first, "cluster", "health", check=False).returncode == 0)
+    create(first, "t", "--replica-assignment", "2:3")
+    create(first, "single", "--replica-assignment", "3")
+
+    def state():
+        return AdminClient({"bootstrap.servers": first.address, "log_level": 0}).list_topics(timeout=60).topics["t"].partitions[0]
+
+    def local_start(node, topic="t"):
+        file = node.folder / f"{topic}-0/local-start-offset"
+        return int(file.read_text()) if file.exists() else 0
+    send(first, "t", range(600))
+    send(first, "single", range(300))
+    until(lambda: [local_start(node) for node in nodes[1:]] == [600, 600] and local_start(nodes[2], "single") == 300)
+
+    # The new replica needs no bucket to join. The only replica of a partition waits for it.
+    store.fault = lambda *_: "drop"
+    nodes[2].kill()
+    until(lambda: state().isrs == [2])
+    shutil.rmtree(nodes[2].folder)
+    send(first, "t", range(600, 700))
+    nodes[2].start()
+    until(lambda: len(state().isrs) == 2)
+    assert local_start(nodes[2]) == 600 and offset(nodes[2], "single", -1) is None
+    nodes[1].kill()
+    until(lambda: state().leader == 3)
+    waiting = reader(first, "t")
+    send(first, "t", range(700, 800))
+    store.fault = lambda *_: None
+    assert numbers(waiting) in (list(range(end)) for end in range(700, 801))
+    assert read(first, "t") == list(range(800))
+    until(lambda: offset(nodes[2], "single", -1) == 300)
+    send(first, "single", range(300, 400))
+    assert read(first, "single") == list(range(400))
