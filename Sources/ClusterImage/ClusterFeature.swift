@@ -22,11 +22,12 @@ package enum ClusterFeature: Int, CaseIterable, Sendable {
     case topicSettings
     case groupSettings
     case delaysAndIds
+    case streamsGroups
 
     /// The name of the level in registrations.
     package static let levelName = "martlet.version"
     /// The level of this release.
-    package static let latestLevel: Int16 = 2
+    package static let latestLevel: Int16 = 3
 
     /// The first level of `martlet.version` with the feature; 0 for one that all releases have.
     var level: Int16 {
@@ -34,6 +35,7 @@ package enum ClusterFeature: Int, CaseIterable, Sendable {
         case .topicSettings: 0
         case .transactions, .shareGroups, .groupSettings: 1
         case .delaysAndIds: 2
+        case .streamsGroups: 3
         }
     }
 
@@ -51,6 +53,7 @@ package enum ClusterFeature: Int, CaseIterable, Sendable {
         case .topicSettings: "the topic setting durability"
         case .groupSettings: "the settings of groups that only Martlet has"
         case .delaysAndIds: "delayed records and martlet.dedup.window.ms"
+        case .streamsGroups: "streams groups"
         }
     }
 }

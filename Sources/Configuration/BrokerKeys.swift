@@ -223,28 +223,28 @@ private let coordinatorKeys = """
     group.share.initialize.retry.interval.ms | int | 30000 | 1.. | r | works | The wait before share group state is initialized again.
     group.share.persister.class.name | string | org.apache.kafka.server.share.persister.DefaultStatePersister | | r | pointless | The class that keeps share group state.
     group.share.dlq.manager.class.name | string | org.apache.kafka.server.share.dlq.DefaultShareGroupDLQManager | | r | pointless | The class that writes dead letters.
-    group.streams.session.timeout.ms | int | 45000 | 1.. | r | later | The time without a heartbeat after which the coordinator removes a member of a streams group.
-    group.streams.min.session.timeout.ms | int | 45000 | 1.. | r | later | The shortest session timeout that a streams group may set.
-    group.streams.max.session.timeout.ms | int | 60000 | 1.. | r | later | The longest session timeout that a streams group may set.
-    group.streams.heartbeat.interval.ms | int | 5000 | 1.. | r | later | The time between heartbeats of a member of a streams group.
-    group.streams.min.heartbeat.interval.ms | int | 5000 | 1.. | r | later | The shortest heartbeat interval that a streams group may set.
-    group.streams.max.heartbeat.interval.ms | int | 15000 | 1.. | r | later | The longest heartbeat interval that a streams group may set.
-    group.streams.assignment.interval.ms | int | 1000 | 0.. | c | later | The least time between two assignments.
-    group.streams.min.assignment.interval.ms | int | 0 | 0.. | r | later | The shortest time between two assignments that a streams group may set.
-    group.streams.max.assignment.interval.ms | int | 15000 | 0.. | r | later | The longest time between two assignments that a streams group may set.
-    group.streams.assignor.offload.enable | bool | true | | c | later | Whether assignments are computed beside the coordinator.
-    group.streams.assignors | list | sticky | sticky,org.apache.kafka.coordinator.group.streams.assignor.StickyTaskAssignor | r | later | The supported assignors.
-    group.streams.rack.aware.assignment.tags | list | "" | | r | later | Client tags that standby copies are spread over.
-    group.streams.acceptable.recovery.lag | long | 10000 | 0.. | r | later | How far a copy may lag and still count as caught up.
-    group.streams.task.offset.interval.ms | int | 60000 | 1.. | r | later | How often members report the offsets of their tasks.
-    group.streams.min.task.offset.interval.ms | int | 15000 | 1.. | r | later | The shortest interval of reported offsets that a streams group may set.
-    group.streams.num.warmup.replicas | int | 2 | 0.. | r | later | Copies that may be warmed up at once.
-    group.streams.max.warmup.replicas | int | 20 | 0.. | r | later | The most copies warmed up at once that a streams group may set.
-    group.streams.topology.description.plugin.class | ~string | | | r | later | A class that describes topologies.
-    group.streams.max.size | int | 2147483647 | 1.. | r | later | The most members of a streams group.
-    group.streams.num.standby.replicas | int | 0 | 0.. | r | later | Standby copies of each task.
-    group.streams.max.standby.replicas | int | 2 | 0.. | r | later | The most standby copies.
-    group.streams.initial.rebalance.delay.ms | int | 3000 | 0.. | r | later | How long a new streams group waits for members.
+    group.streams.session.timeout.ms | int | 45000 | 1.. | r | works | The time without a heartbeat after which the coordinator removes a member of a streams group.
+    group.streams.min.session.timeout.ms | int | 45000 | 1.. | r | works | The shortest session timeout that a streams group may set.
+    group.streams.max.session.timeout.ms | int | 60000 | 1.. | r | works | The longest session timeout that a streams group may set.
+    group.streams.heartbeat.interval.ms | int | 5000 | 1.. | r | works | The time between heartbeats of a member of a streams group.
+    group.streams.min.heartbeat.interval.ms | int | 5000 | 1.. | r | works | The shortest heartbeat interval that a streams group may set.
+    group.streams.max.heartbeat.interval.ms | int | 15000 | 1.. | r | works | The longest heartbeat interval that a streams group may set.
+    group.streams.assignment.interval.ms | int | 1000 | 0.. | c | works | The least time between two assignments.
+    group.streams.min.assignment.interval.ms | int | 0 | 0.. | r | works | The shortest time between two assignments that a streams group may set.
+    group.streams.max.assignment.interval.ms | int | 15000 | 0.. | r | works | The longest time between two assignments that a streams group may set.
+    group.streams.assignor.offload.enable | bool | true | | c | pointless | Whether assignments are computed beside the coordinator.
+    group.streams.assignors | list | sticky | sticky,org.apache.kafka.coordinator.group.streams.assignor.StickyTaskAssignor | r | works | The supported assignors.
+    group.streams.rack.aware.assignment.tags | list | "" | | r | works | Client tags that members should have: those without them are told so. As in Kafka, the sticky assignor does not use them.
+    group.streams.acceptable.recovery.lag | long | 10000 | 0.. | r | works | How far a copy may lag and still count as caught up; members are told so.
+    group.streams.task.offset.interval.ms | int | 60000 | 1.. | r | works | How often members report the offsets of their tasks.
+    group.streams.min.task.offset.interval.ms | int | 15000 | 1.. | r | works | The shortest interval of reported offsets that a streams group may set.
+    group.streams.num.warmup.replicas | int | 2 | 0.. | r | works | Copies that may be warmed up at once. As in Kafka, the sticky assignor makes none.
+    group.streams.max.warmup.replicas | int | 20 | 0.. | r | works | The most copies warmed up at once that a streams group may set.
+    group.streams.topology.description.plugin.class | ~string | | | r | later | A class that keeps descriptions of topologies. Martlet loads no classes of Java.
+    group.streams.max.size | int | 2147483647 | 1.. | r | works | The most members of a streams group.
+    group.streams.num.standby.replicas | int | 0 | 0.. | r | works | Standby copies of each task.
+    group.streams.max.standby.replicas | int | 2 | 0.. | r | works | The most standby copies.
+    group.streams.initial.rebalance.delay.ms | int | 3000 | 0.. | r | works | How long a new streams group waits for members.
     share.coordinator.state.topic.num.partitions | int | 50 | 1.. | r | works | Partitions of the topic that keeps share group state.
     share.coordinator.state.topic.replication.factor | int | 3 | 1.. | r | works | Replicas of the topic __share_group_state.
     share.coordinator.state.topic.min.isr | int | 2 | 1.. | r | works | Replicas of the topic __share_group_state that must be in sync.

@@ -19,16 +19,16 @@ let groupKeys = """
     share.isolation.level | string | read_uncommitted | read_committed,read_uncommitted | c | works | Which records a share group sees.
     errors.deadletterqueue.topic.name | string | "" | | c | works | The topic for dropped records.
     errors.deadletterqueue.copy.record.enable | bool | false | | c | works | Whether a dead letter carries the record itself.
-    streams.session.timeout.ms | int | 45000 | 1.. | c | later | The time without a heartbeat after which the coordinator removes a streams member.
-    streams.heartbeat.interval.ms | int | 5000 | 1.. | c | later | The time between heartbeats of a streams member.
-    streams.assignor.name | string | sticky | | c | later | The assignor of the group.
-    streams.rack.aware.assignment.tags | list | "" | | c | later | Client tags that standby copies are spread over.
-    streams.acceptable.recovery.lag | long | 10000 | 0.. | c | later | How far a copy may lag and still count as caught up.
-    streams.task.offset.interval.ms | int | 60000 | 1.. | c | later | How often members report the offsets of their tasks.
-    streams.num.warmup.replicas | int | 2 | 0.. | c | later | Copies that may be warmed up at once.
-    streams.num.standby.replicas | int | 0 | 0.. | c | later | Standby copies of each task.
-    streams.initial.rebalance.delay.ms | int | 3000 | 0.. | c | later | How long a new streams group waits for members.
-    streams.assignment.interval.ms | int | 1000 | 0.. | c | later | The least time between two assignments of a streams group.
+    streams.session.timeout.ms | int | 45000 | 1.. | c | works | The time without a heartbeat after which the coordinator removes a streams member.
+    streams.heartbeat.interval.ms | int | 5000 | 1.. | c | works | The time between heartbeats of a streams member.
+    streams.assignor.name | string | sticky | sticky | c | works | The assignor of the group.
+    streams.rack.aware.assignment.tags | list | "" | | c | works | Client tags that members should have: those without them are told so. As in Kafka, the sticky assignor does not use them.
+    streams.acceptable.recovery.lag | long | 10000 | 0.. | c | works | How far a copy may lag and still count as caught up; members are told so.
+    streams.task.offset.interval.ms | int | 60000 | 1.. | c | works | How often members report the offsets of their tasks.
+    streams.num.warmup.replicas | int | 2 | 0.. | c | works | Copies that may be warmed up at once. As in Kafka, the sticky assignor makes none.
+    streams.num.standby.replicas | int | 0 | 0.. | c | works | Standby copies of each task.
+    streams.initial.rebalance.delay.ms | int | 3000 | 0.. | c | works | How long a new streams group waits for members.
+    streams.assignment.interval.ms | int | 1000 | 0.. | c | works | The least time between two assignments of a streams group.
     martlet.paused.until.ms | long | 0 | -1.. | c | works | The end of the group's pause; -1 means until it is resumed. Members of a paused group have no partitions.
     share.release.backoff.mode | string | off | off,fixed,exponential | c | works | Whether records that come back from a member wait before their next delivery.
     share.release.backoff.ms | long | 2000 | 1.. | c | works | The delay after the first failed delivery. With exponential it doubles with each further one.
@@ -38,7 +38,7 @@ let groupKeys = """
     martlet.share.priority.enable | bool | false | | c | works | Whether records with a higher number in their header priority (0 to 31, else 4) are delivered first.
     martlet.share.member.max.records | int | 0 | 0.. | c | works | Records of one broker that a member may have at once; 0 for no limit of its own.
     martlet.share.single.active | bool | false | | c | works | Whether one member gets all records of a partition, while the others stand by.
-    streams.assignor.offload.enable | bool | true | | c | later | Whether streams assignments are computed beside the coordinator.
+    streams.assignor.offload.enable | bool | true | | c | pointless | Whether streams assignments are computed beside the coordinator.
     """
 
 let clientMetricsKeys = """

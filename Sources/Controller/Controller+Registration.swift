@@ -17,13 +17,6 @@ package enum SupportedFeatures {
         ("kraft.version", 0...1, 1),
     ]
 
-    /// Features in the ApiVersions response: those whose APIs are served. Java clients choose the protocol of their transactions by
-    /// the level of `transaction.version` there.
-    package static let announced: Set<String> = [
-        "metadata.version", "kraft.version", "eligible.leader.replicas.version", "group.version", "share.version",
-        "transaction.version",
-    ]
-
     /// Returns the supported features as a request or record of a registration has them, and the level of `ClusterFeature`.
     package static func registered<Feature: FeatureFields>() -> [Feature] {
         all.map { Feature(name: $0.name, levels: $0.range) }

@@ -67,6 +67,9 @@ extension GroupSettings {
         if let interval = view.image.brokerSetting(key, of: nodeId).flatMap({ Int64($0) }) {
             settings.consumerAssignmentInterval = .milliseconds(interval)
         }
+        if let interval = view.image.brokerSetting(StreamsGroupSettings.assignmentIntervalKey, of: nodeId).flatMap({ Int64($0) }) {
+            settings.streams.assignmentInterval = .milliseconds(interval)
+        }
         return settings
     }
 }

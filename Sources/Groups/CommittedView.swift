@@ -15,6 +15,7 @@ enum FormerGroup: Sendable {
     case classic(ClassicGroup)
     case consumer(ConsumerGroup)
     case share(ShareGroup)
+    indirect case streams(StreamsGroup)
 }
 
 /// The state before each uncommitted batch.
@@ -182,6 +183,7 @@ extension GroupCoordinator {
     func group(_ groupId: String) -> FormerGroup {
         if let group = classic[groupId] { return .classic(group) }
         if let group = consumer[groupId] { return .consumer(group) }
+        if let group = streams[groupId] { return .streams(group) }
         return share[groupId].map { .share($0) } ?? .missing
     }
 
@@ -233,8 +235,13 @@ extension GroupCoordinator {
 
 extension FormerGroup {
     fileprivate var withoutTimers: FormerGroup {
-        guard case .consumer(let group) = self else { return self }
-        return .consumer(group.withoutTimers)
+        switch self {
+        case .consumer(let group): return .consumer(group.withoutTimers)
+        case .streams(var group):
+            (group.timers, group.history) = (MemberTimers(), GroupHistory())
+            return .streams(group)
+        default: return self
+        }
     }
 }
 

@@ -30,6 +30,7 @@ extension GroupCoordinator {
         case .missing: return nil
         case .consumer(let group): return group.listed
         case .share(let group): return group.listed
+        case .streams(let group): return group.listed
         case .classic(let group):
             return ListGroupsResponse.ListedGroup {
                 $0.groupId = groupId
@@ -74,7 +75,8 @@ extension GroupCoordinator {
             return beginShareDeletion(groupId, nil, token, moment)
         }
         var result = GroupResult()
-        if let isEmpty = classic[groupId]?.isEmpty ?? consumer[groupId]?.isEmpty ?? share[groupId]?.isEmpty {
+        let isEmpty = classic[groupId]?.isEmpty ?? consumer[groupId]?.isEmpty
+        if let isEmpty = isEmpty ?? share[groupId]?.isEmpty ?? streams[groupId]?.isEmpty {
             if isEmpty { remove(groupId, &result, moment) }
             result.answer(token, .finished(isEmpty ? .none : .nonEmptyGroup))
         } else {
@@ -95,6 +97,8 @@ extension GroupCoordinator {
             removeEmptyConsumerGroup(groupId, &result)
         } else if share[groupId] != nil {
             removeEmptyShareGroup(groupId, &result)
+        } else if streams[groupId] != nil {
+            removeEmptyStreamsGroup(groupId, &result)
         } else {
             emit(.classicGroup(GroupMetadataKey { $0.group = groupId }, nil), &result, moment)
         }

@@ -39,12 +39,13 @@ extension GroupCoordinator {
         }
         let isNew = classic[groupId] == nil
         if isNew {
-            guard share[groupId] == nil else { return reject(.inconsistentGroupProtocol) }
+            guard share[groupId] == nil, streams[groupId]?.isEmpty ?? true else { return reject(.inconsistentGroupProtocol) }
             guard request.memberId.isEmpty else { return reject(.unknownMemberId) }
-            guard hasRoom || consumer[groupId] != nil else { return reject(.coordinatorNotAvailable) }
+            guard hasRoom || exists(groupId) else { return reject(.coordinatorNotAvailable) }
             let history = history(groupId)
             view.keep(groupId, group(groupId))
             removeEmptyConsumerGroup(groupId, &result)
+            removeEmptyStreamsGroup(groupId, &result)
             classic[groupId] = ClassicGroup(id: groupId, moment)
             classic[groupId]?.history = history
         }
@@ -126,6 +127,10 @@ extension GroupCoordinator {
                 let left = core.consumer[request.groupId]?.leaveGroup(identities, context, &result)
                 core.becomeClassic(request.groupId, left?.classic, context, &result)
                 return left?.results ?? []
+            }
+        } else if streams[request.groupId] != nil {
+            response.members = changing(request.groupId, &result) { core, result in
+                core.streams[request.groupId]?.leaveGroup(identities, context, &result) ?? []
             }
         } else {
             response.members = identities.map { identity in

@@ -62,6 +62,11 @@ extension GroupCoordinator {
                 request.memberId, instance: request.groupInstanceId, epoch: request.generationIdOrMemberEpoch,
                 isTransactional: isTransactional, version: client.version, isPaused: context(moment).forGroup(groupId).isPaused)
         }
+        if let group = streams[groupId] {
+            return group.validateCommit(
+                request, isTransactional: isTransactional, version: client.version,
+                isPaused: context(moment).forGroup(groupId).isPaused)
+        }
         if share[groupId] != nil { return .rejected(.groupIdNotFound) }
         // A commit without a generation needs no group: its offsets create one.
         if request.generationIdOrMemberEpoch < 0 { return hasRoom ? .granted : .rejected(.coordinatorNotAvailable) }
@@ -86,11 +91,12 @@ extension GroupCoordinator {
         return settings.fits(records, sizeMax: sizeMax) ? nil : .invalidCommitOffsetSize
     }
 
-    /// Whether a member of a consumer group may still commit for this partition in the epoch of its request.
+    /// Whether a member of a consumer or streams group may still commit for this partition in the epoch of its request.
     private func isFresh(_ record: GroupRecord, _ request: OffsetCommitRequest) -> Bool {
-        guard case .offset(let key, let value?) = record, let group = consumer[request.groupId] else { return true }
-        return group.mayCommit(
-            value.topicId, key.partition, by: request.memberId, epoch: request.generationIdOrMemberEpoch)
+        guard case .offset(let key, let value?) = record else { return true }
+        let (memberId, epoch) = (request.memberId, request.generationIdOrMemberEpoch)
+        return consumer[request.groupId]?.mayCommit(value.topicId, key.partition, by: memberId, epoch: epoch)
+            ?? streams[request.groupId]?.mayCommit(key.topic, key.partition, by: memberId, epoch: epoch) ?? true
     }
 
     // MARK: What is committed

@@ -32,7 +32,7 @@ extension GroupCoordinator {
     mutating func replayConsumer(_ record: GroupRecord) {
         guard let (groupId, isTombstone) = record.consumerGroup else { return }
         if isTombstone, consumer[groupId] == nil { return }
-        classic[groupId] = nil
+        (classic[groupId], streams[groupId]) = (nil, nil)
         consumer[groupId, default: ConsumerGroup(id: groupId)].replay(record)
         if consumer[groupId]?.isDeleted ?? false { consumer[groupId] = nil }
     }
@@ -71,7 +71,7 @@ extension GroupCoordinator {
         if let error = ConsumerGroup.requestError(for: request, version: client.version, context.settings) {
             return result.answer(token, error.heartbeatResponse)
         }
-        guard share[groupId] == nil else {
+        guard share[groupId] == nil, streams[groupId] == nil else {
             return result.answer(
                 token,
                 GroupError(.groupIdNotFound, "Group \(groupId) is not a consumer group.").heartbeatResponse)
@@ -147,7 +147,7 @@ extension GroupCoordinator {
         switch committedGroup(groupId) {
         case _ where groupId.isEmpty: described.errorCode = .invalidGroupId
         case .consumer(let group): described = group.described(context(moment))
-        case .classic, .share:
+        case .classic, .share, .streams:
             described.errorCode = .groupIdNotFound
             described.errorMessage = "Group \(groupId) is not a consumer group."
         case .missing:

@@ -13,7 +13,7 @@ extension GroupCoordinator {
     mutating func expire(_ moment: Moment, _ result: inout GroupResult) {
         for groupId in groupIds {
             let isEmpty = classic[groupId].map { $0.isEmpty && $0.pendingMembers.isEmpty } ?? consumer[groupId]?.isEmpty
-            guard expireOffsets(of: groupId, moment, &result), isEmpty ?? false else { continue }
+            guard expireOffsets(of: groupId, moment, &result), isEmpty ?? streams[groupId]?.isEmpty ?? false else { continue }
             removeRecord(groupId, &result, moment)
             result.endPart()
         }
@@ -60,6 +60,7 @@ extension GroupCoordinator {
     /// Whether the offsets of the group say which dead letters of `topic` were brought back. Without them all would come back again.
     private func marksDeadLetters(_ groupId: String, of topic: String) -> Bool {
         groupId == RedriveGroup.name(of: topic) && classic[groupId]?.protocolType == nil && consumer[groupId] == nil
+            && streams[groupId] == nil
     }
 
     private func isExpired(_ offset: CommittedOffset, of groupId: String, _ moment: Moment) -> Bool {

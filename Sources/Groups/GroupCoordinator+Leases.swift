@@ -45,7 +45,7 @@ extension GroupCoordinator {
     }
 
     /// Returns nil if the heartbeat has done more than to get its response.
-    private mutating func grantLease(
+    mutating func grantLease(
         _ groupId: String, _ memberId: String, _ limit: Instant, _ result: GroupResult, _ moment: Moment
     ) -> HeartbeatLease? {
         guard result.records.isEmpty, result.replies.count == 1 else { return nil }
@@ -70,7 +70,7 @@ extension GroupCoordinator {
     /// the leases continue.
     mutating func isDue(_ groupId: String, _ now: Instant) -> Bool {
         recordLeasedHeartbeats(of: groupId)
-        return classic[groupId]?.deadlines.isDue(now) ?? consumer[groupId]?.isDue(now) ?? true
+        return classic[groupId]?.deadlines.isDue(now) ?? consumer[groupId]?.isDue(now) ?? streams[groupId]?.isDue(now) ?? true
     }
 
     private mutating func recordLeasedHeartbeats(
@@ -81,6 +81,7 @@ extension GroupCoordinator {
             guard let last = lastHeartbeat(lease) else { continue }
             classic[groupId]?.recordHeartbeat(memberId, at: last)
             consumer[groupId]?.recordHeartbeat(memberId, at: last, settings)
+            streams[groupId]?.recordHeartbeat(memberId, at: last, settings)
         }
     }
 
@@ -103,6 +104,14 @@ extension ConsumerGroup {
     fileprivate mutating func recordHeartbeat(_ memberId: String, at instant: Instant, _ settings: GroupSettings) {
         guard let member = members[memberId], member.classic == nil else { return }
         timers.postpone(.session, memberId, until: instant + settings.consumerSessionTimeout)
+        history.recordHeartbeat(memberId, at: instant)
+    }
+}
+
+extension StreamsGroup {
+    fileprivate mutating func recordHeartbeat(_ memberId: String, at instant: Instant, _ settings: GroupSettings) {
+        guard members[memberId] != nil else { return }
+        timers.postpone(.session, memberId, until: instant + settings.streams.sessionTimeout)
         history.recordHeartbeat(memberId, at: instant)
     }
 }

@@ -21,7 +21,7 @@ extension GroupCoordinator {
         var response = OffsetFetchResponse.OffsetFetchResponseGroup()
         response.groupId = asked.groupId
         let group = requiresStable ? group(asked.groupId) : committedGroup(asked.groupId)
-        if case .consumer(let group) = group, let code = group.validateFetch(asked.memberId, epoch: asked.memberEpoch) {
+        if let code = group.validateFetch(asked.memberId, epoch: asked.memberEpoch) {
             response.errorCode = code
             result.isImmediate = !requiresStable
             result.answer(token, response)
@@ -118,6 +118,7 @@ extension GroupCoordinator {
             }
             classic[request.groupId]?.history.recordDeletion(of: topic.name)
             consumer[request.groupId]?.history.recordDeletion(of: topic.name)
+            streams[request.groupId]?.history.recordDeletion(of: topic.name)
             response.topics.append(done)
         }
         recordOffsets(request.groupId, "deleted", request.topics.map(\.partitions.count), by: client, moment)
@@ -127,14 +128,26 @@ extension GroupCoordinator {
 
     /// Whether the group is subscribed to `topic`.
     func isSubscribed(_ groupId: String, to topic: String) -> Bool {
-        classic[groupId]?.isSubscribed(to: topic) ?? consumer[groupId]?.isSubscribed(to: topic) ?? false
+        classic[groupId]?.isSubscribed(to: topic) ?? consumer[groupId]?.isSubscribed(to: topic)
+            ?? streams[groupId]?.isSubscribed(to: topic) ?? false
     }
 
     private func deletionError(for request: OffsetDeleteRequest) -> ErrorCode {
         if request.groupId.isEmpty { return .invalidGroupId }
-        if consumer[request.groupId] != nil { return .none }
+        if consumer[request.groupId] != nil || streams[request.groupId] != nil { return .none }
         guard let group = classic[request.groupId] else { return .groupIdNotFound }
         return group.isEmpty || group.usesConsumerProtocol ? .none : .nonEmptyGroup
+    }
+}
+
+extension FormerGroup {
+    /// Why a sender with this member id and epoch may not fetch offsets; nil if it may.
+    fileprivate func validateFetch(_ memberId: String?, epoch: Int32) -> ErrorCode? {
+        switch self {
+        case .consumer(let group): group.validateFetch(memberId, epoch: epoch)
+        case .streams(let group): group.validateFetch(memberId, epoch: epoch)
+        default: nil
+        }
     }
 }
 

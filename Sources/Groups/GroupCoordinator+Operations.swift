@@ -9,19 +9,21 @@ extension GroupCoordinator {
     // MARK: History
 
     func history(_ groupId: String) -> GroupHistory {
-        classic[groupId]?.history ?? consumer[groupId]?.history ?? share[groupId]?.history ?? GroupHistory()
+        if let group = streams[groupId] { return group.history }
+        return classic[groupId]?.history ?? consumer[groupId]?.history ?? share[groupId]?.history ?? GroupHistory()
     }
 
     mutating func recordEvent(_ groupId: String, _ kind: GroupEvent.Kind, _ reason: String, _ moment: Moment) {
         classic[groupId]?.history.record(kind, reason, moment)
         consumer[groupId]?.history.record(kind, reason, moment)
+        streams[groupId]?.history.record(kind, reason, moment)
     }
 
     /// Records that a client which is no member has changed offsets. A group that only stores offsets has no history.
     mutating func recordOffsets(
         _ groupId: String, _ verb: String, _ counts: [Int], by client: GroupClient, _ moment: Moment
     ) {
-        guard consumer[groupId] != nil || classic[groupId]?.protocolType != nil else { return }
+        guard consumer[groupId] != nil || streams[groupId] != nil || classic[groupId]?.protocolType != nil else { return }
         let count = counts.reduce(0, +)
         recordEvent(groupId, .offsetsSet, "client \(client.id) at \(client.host) \(verb) \(count) offsets", moment)
     }
@@ -35,6 +37,7 @@ extension GroupCoordinator {
         result.isImmediate = true
         var explanation =
             classic[groupId]?.explained(context) ?? consumer[groupId]?.explained(context) ?? share[groupId]?.explained(context)
+        if let group = streams[groupId] { explanation = group.explained(context) }
         explanation?.progress = progress(of: groupId, moment)
         result.answer(token, explanation)
         return result
@@ -53,7 +56,8 @@ extension GroupCoordinator {
         }
         let history = history(groupId)
         guard let since = history.readingSince else { return found }
-        let topics = classic[groupId]?.subscribedTopics ?? Set((consumer[groupId]?.subscribedTopics ?? [:]).keys)
+        var topics = classic[groupId]?.subscribedTopics ?? Set((consumer[groupId]?.subscribedTopics ?? [:]).keys)
+        if let group = streams[groupId], !group.isEmpty { topics = Set(group.readers.keys) }
         for topic in (topics.isEmpty ? history.formerTopics : topics).sorted() where offsets[groupId][topic] == nil {
             for partition in (image.topic(named: topic)?.partitions ?? [:]).keys.sorted() {
                 guard found.count < GroupExplanation.progressMax else { return found }
@@ -70,6 +74,7 @@ extension GroupCoordinator {
         _ groupId: String, _ context: GroupContext, isLoading: Bool = false, _ result: inout GroupResult
     ) {
         classic[groupId]?.applyPause(context, isLoading: isLoading, &result)
+        streams[groupId]?.applyPause(context.forGroup(groupId))
         guard consumer[groupId] != nil else { return }
         changing(groupId, &result) { core, result in
             core.consumer[groupId]?.applyPause(context, isLoading: isLoading, &result)

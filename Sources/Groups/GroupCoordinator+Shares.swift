@@ -28,6 +28,7 @@ extension GroupCoordinator {
     mutating func replayShare(_ record: GroupRecord) {
         guard let (groupId, isTombstone) = record.shareGroup else { return }
         if isTombstone, share[groupId] == nil { return }
+        streams[groupId] = nil
         share[groupId, default: ShareGroup(id: groupId)].replay(record)
         if share[groupId]?.isDeleted ?? false { share[groupId] = nil }
     }
@@ -126,7 +127,7 @@ extension GroupCoordinator {
         case .missing:
             described.errorCode = .groupIdNotFound
             described.errorMessage = "Group \(groupId) not found."
-        case .classic, .consumer:
+        case .classic, .consumer, .streams:
             described.errorCode = .groupIdNotFound
             described.errorMessage = "Group \(groupId) is not a share group."
         }

@@ -20,6 +20,7 @@ package struct GroupCoordinator: CoordinatorCore {
     var classic: [String: ClassicGroup] = [:]
     var consumer: [String: ConsumerGroup] = [:]
     var share: [String: ShareGroup] = [:]
+    var streams: [String: StreamsGroup] = [:]
     var sharesByTopic = TopicIndex()
     var offsets = OffsetStore()
     var view = CommittedView()
@@ -47,11 +48,12 @@ package struct GroupCoordinator: CoordinatorCore {
         case .offset(let key, let value): replay(key, value, transaction: nil, moment)
         case .classicGroup(let key, let value):
             classic[key.group] = value.map { ClassicGroup(id: key.group, $0) }
-            if value != nil { consumer[key.group] = nil }
+            if value != nil { (consumer[key.group], streams[key.group]) = (nil, nil) }
         case .consumerGroup, .partitionMetadata, .member, .target, .memberTarget, .memberCurrent, .pattern:
             replayConsumer(record)
         case .shareGroup, .shareMember, .shareTarget, .shareMemberTarget, .shareMemberCurrent, .sharePartitions:
             replayShare(record)
+        case .streams(let groupId, let record): replayStreams(record, of: groupId)
         case .other: break
         }
     }
@@ -85,13 +87,15 @@ package struct GroupCoordinator: CoordinatorCore {
     // MARK: Groups
 
     /// Whether there is a group with this id, of any kind.
-    func exists(_ groupId: String) -> Bool { classic[groupId] != nil || consumer[groupId] != nil || share[groupId] != nil }
+    func exists(_ groupId: String) -> Bool {
+        classic[groupId] != nil || consumer[groupId] != nil || share[groupId] != nil || streams[groupId] != nil
+    }
 
     /// Whether there may be another group.
-    var hasRoom: Bool { classic.count + consumer.count + share.count < GroupCoordinator.groupsMax }
+    var hasRoom: Bool { classic.count + consumer.count + share.count + streams.count < GroupCoordinator.groupsMax }
 
     /// The ids of all groups, sorted.
-    var groupIds: [String] { (Array(classic.keys) + Array(consumer.keys) + Array(share.keys)).sorted() }
+    var groupIds: [String] { (Array(classic.keys) + Array(consumer.keys) + Array(share.keys) + Array(streams.keys)).sorted() }
 
     /// Sets the deadline of a group that has changed, and ends its heartbeat leases: their responses may be wrong now.
     mutating func handleGroupChange(_ groupId: String) {
@@ -101,7 +105,8 @@ package struct GroupCoordinator: CoordinatorCore {
 
     /// Sets the deadline of a group that has only recorded heartbeats.
     mutating func updateDeadline(_ groupId: String) {
-        setDeadline(groupId, classic[groupId]?.nextDeadline ?? consumer[groupId]?.nextDeadline ?? share[groupId]?.nextDeadline)
+        let deadline = classic[groupId]?.nextDeadline ?? consumer[groupId]?.nextDeadline
+        setDeadline(groupId, deadline ?? share[groupId]?.nextDeadline ?? streams[groupId]?.nextDeadline)
     }
 
     mutating func setDeadline(_ groupId: String, _ deadline: Instant?) { deadlines.set(groupId, deadline) }
@@ -114,6 +119,7 @@ package struct GroupCoordinator: CoordinatorCore {
         for groupId in groupIds {
             classic[groupId]?.loaded(context, &result)
             consumer[groupId]?.loaded(context)
+            streams[groupId]?.loaded(context.forGroup(groupId))
             loadedShare(groupId, context, &result)
             applyPause(groupId, context, isLoading: true, &result)
             handleGroupChange(groupId)
@@ -146,6 +152,7 @@ package struct GroupCoordinator: CoordinatorCore {
             }
             changing(groupId, &result) { core, result in
                 core.classic[groupId]?.tick(context, &result)
+                core.streams[groupId]?.tick(context.forGroup(groupId), &result)
                 let became = core.consumer[groupId]?.tick(context, &result)
                 core.becomeClassic(groupId, became ?? nil, context, &result)
             }
@@ -174,11 +181,12 @@ package struct GroupCoordinator: CoordinatorCore {
         let hasNewSettings = settings.map { $0 != self.settings } ?? false
         shared = SharedGroupContext(image: image, settings: settings ?? self.settings)
         var result = GroupResult()
-        if !consumer.isEmpty || !share.isEmpty {
+        if !consumer.isEmpty || !share.isEmpty || !streams.isEmpty {
             let changes = TopicChanges(from: before, to: image, all)
             shareTopicsChanged(changes, &result, moment)
             // Usually neither topics nor settings have changed: then all groups keep their heartbeat leases.
             if hasNewSettings || !changes.names.isEmpty {
+                streamsTopicsChanged(changes, hasNewSettings: hasNewSettings)
                 for groupId in consumer.keys.sorted() {
                     let isAffected = consumer[groupId]?.topicsChanged(changes, image) ?? false
                     if isAffected || hasNewSettings { handleGroupChange(groupId) }

@@ -22,6 +22,9 @@ package struct GroupEvent: Hashable, Sendable {
         case offsetsExpired = "offsets-expired"
         case paused = "paused"
         case resumed = "resumed"
+        /// The topics of a streams group do not fit its topology.
+        case notReady = "not-ready"
+        case shutdownRequested = "shutdown-requested"
     }
 
     /// Events are numbered consecutively.
@@ -137,6 +140,12 @@ package struct GroupExplanation: Hashable, Sendable {
         package var isAwaited = false
     }
 
+    /// Why the application of a streams group does not run, and what helps.
+    package struct Problem: Hashable, Sendable {
+        package var reason: String
+        package var remedy: String
+    }
+
     package var type: String
     package var state: String
     package var isPaused: Bool
@@ -147,4 +156,5 @@ package struct GroupExplanation: Hashable, Sendable {
     /// The time since the committed offset of each partition has changed. Where a group has committed nothing of a topic, the time since
     /// its members have read it.
     package var progress: [TopicPartition: Duration] = [:]
+    package var problem: Problem?
 }

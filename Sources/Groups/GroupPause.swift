@@ -109,7 +109,7 @@ extension ClassicMember {
 }
 
 extension GroupHistory {
-    fileprivate mutating func record(_ isPaused: Bool, _ context: GroupContext) {
+    mutating func record(_ isPaused: Bool, _ context: GroupContext) {
         guard isPaused else { return record(.resumed, "members are given partitions again", context.moment) }
         let isEndless = context.settings.pausedUntil < 0
         let end = isEndless ? "until it is resumed" : "for \(context.settings.remainingPause(context.moment) / 1000) s"

@@ -1,6 +1,6 @@
 // The records of `__consumer_offsets`, in Kafka's format.
 //
-// A record without a value is a tombstone. Records of other coordinators in the same topic (streams groups) are skipped.
+// A record without a value is a tombstone. Records of unknown types are skipped.
 
 import Basics
 package import Bytes
@@ -28,7 +28,9 @@ package enum GroupRecord: CoordinatorRecord, Equatable {
     case shareMemberCurrent(ShareGroupCurrentMemberAssignmentKey, ShareGroupCurrentMemberAssignmentValue?)
     /// The partitions with a state at the share coordinator.
     case sharePartitions(ShareGroupStatePartitionMetadataKey, ShareGroupStatePartitionMetadataValue?)
-    /// A record of another coordinator, not decoded.
+    /// A record of the streams group with this id.
+    indirect case streams(String, StreamsRecord)
+    /// A record of a later release, not decoded.
     case other(PlainRecord)
 
     package init(key: ByteSlice, value: ByteSlice?) throws(DecodeError) {
@@ -50,7 +52,12 @@ package enum GroupRecord: CoordinatorRecord, Equatable {
             self = .memberCurrent(try .init(decodingKey: key), try Self.decode(value))
         case ConsumerGroupRegularExpressionKey.recordType:
             self = .pattern(try .init(decodingKey: key), try Self.decode(value))
-        default: self = try Self.shareRecord(key, value) ?? .other(PlainRecord(key: key.array, value: value?.array))
+        default:
+            if let record = try Self.streamsRecord(key, value) {
+                self = record
+            } else {
+                self = try Self.shareRecord(key, value) ?? .other(PlainRecord(key: key.array, value: value?.array))
+            }
         }
     }
 
@@ -67,7 +74,7 @@ package enum GroupRecord: CoordinatorRecord, Equatable {
         }
     }
 
-    private static func decode<Value: RecordValueMessage>(_ value: ByteSlice?) throws(DecodeError) -> Value? {
+    static func decode<Value: RecordValueMessage>(_ value: ByteSlice?) throws(DecodeError) -> Value? {
         guard let value else { return nil }
         return try Value(decodingValue: value)
     }
@@ -108,11 +115,12 @@ package enum GroupRecord: CoordinatorRecord, Equatable {
         case .shareMemberTarget(let key, let value): Self.plain(key, value, 0)
         case .shareMemberCurrent(let key, let value): Self.plain(key, value, 0)
         case .sharePartitions(let key, let value): Self.plain(key, value, 0)
+        case .streams(let groupId, let record): record.plain(groupId)
         case .other(let record): record
         }
     }
 
-    private static func plain<Key: RecordKeyMessage>(
+    static func plain<Key: RecordKeyMessage>(
         _ key: Key, _ value: (some RecordValueMessage)?, _ version: Int16
     ) -> PlainRecord {
         PlainRecord(key: key.encodedKey().array, value: value?.encodedValue(version: version).array)

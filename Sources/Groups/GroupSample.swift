@@ -7,6 +7,8 @@ package struct GroupSample: Sendable {
     package var offsets: OffsetStore
     /// The number of groups in each state.
     package var states: [String: Int]
+    /// The streams groups with members.
+    package var streams: [StreamsSample]
     /// Who reads for each group; nothing for those that only store offsets.
     fileprivate var readers: [String: Readers]
 
@@ -77,7 +79,13 @@ extension GroupCoordinator {
             if !group.isEmpty { readers[group.id]?.topics = .counts(group.subscribedTopics) }
         }
         for group in share.values { states[group.stateName, default: 0] += 1 }
-        return GroupSample(offsets: offsets, states: states, readers: readers)
+        for group in streams.values {
+            states[group.stateName, default: 0] += 1
+            readers[group.id] = GroupSample.Readers(group.history, isEmpty: group.isEmpty, isPaused: group.isPaused)
+            if !group.isEmpty { readers[group.id]?.topics = .names(Set(group.readers.keys)) }
+        }
+        let running = streams.values.filter { !$0.isEmpty }.map(\.sample)
+        return GroupSample(offsets: offsets, states: states, streams: running, readers: readers)
     }
 }
 

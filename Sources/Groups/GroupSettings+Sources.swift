@@ -25,6 +25,7 @@ extension GroupSettings {
         offsetsRetentionCheckInterval = duration("offsets.retention.check.interval.ms")
         readConsumerGroupKeys(node, duration)
         share = ShareGroupSettings(node, duration)
+        streams = StreamsGroupSettings(node)
     }
 
     private mutating func readConsumerGroupKeys(_ node: NodeConfiguration, _ duration: (String) -> Duration) {
@@ -64,6 +65,7 @@ extension GroupSettings {
                 max(consumerAssignmentIntervalMin, min(interval, consumerAssignmentIntervalMax))
         }
         settings.share = share.with(duration)
+        settings.streams = streams.with(given)
         settings.pausedUntil = given[GroupSettings.pauseKey].flatMap { Int64($0) } ?? 0
         return settings
     }

@@ -32,6 +32,7 @@ package struct GroupSettings: Hashable, Sendable {
     package var regexRefreshInterval: Duration = .seconds(600)
 
     package var share = ShareGroupSettings()
+    package var streams = StreamsGroupSettings()
 
     // Offsets.
     package var offsetMetadataBytesMax = 4096

@@ -245,7 +245,7 @@ final class KafkaSession: Session {
 
     /// Defers the events of a client that sends only heartbeats.
     private func trackHeartbeats(_ key: ApiKey) {
-        if key == .heartbeat || key == .consumerGroupHeartbeat {
+        if key == .heartbeat || key == .consumerGroupHeartbeat || key == .streamsGroupHeartbeat {
             heartbeatsInARow += 1
             if heartbeatsInARow == 2 { transport.setDeferred(true) }
         } else if heartbeatsInARow > 0 {

@@ -3,6 +3,8 @@
 //
 // `group.type`, `group.state`, `group.paused`, `group.idle` (no member has a partition)
 //
+// `group.problem`: why the application of a streams group does not run, and what helps, separated by a tab
+//
 // `event.<number of ten digits>`: time in milliseconds, kind, member and reason, separated by tabs
 //
 // `member.<id>`: milliseconds since its last heartbeat (-1 if unknown), its session timeout in milliseconds, and whether the
@@ -54,6 +56,7 @@ enum GroupExplanations {
             ("group.type", explanation.type), ("group.state", explanation.state), ("group.paused", "\(explanation.isPaused)"),
             ("group.idle", "\(explanation.ownsNothing)"),
         ]
+        if let problem = explanation.problem { entries.append(("group.problem", Explanations.joined([problem.reason, problem.remedy]))) }
         entries += explanation.events.map { event in
             let digits = String(event.number)
             let number = String(repeating: "0", count: max(0, 10 - digits.count)) + digits

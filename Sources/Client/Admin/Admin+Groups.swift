@@ -31,6 +31,8 @@ package struct DescribedMember: Hashable, Sendable {
     package var target: [TopicPartition]?
     /// Whether the member uses the classic protocol.
     package var isClassic = true
+    /// Nil unless it is a member of a streams group.
+    package var streams: DescribedTasks?
 }
 
 /// A group with its members.
@@ -44,6 +46,8 @@ package struct DescribedGroup: Hashable, Sendable {
     package var epoch: Int32 = -1
     package var assignmentEpoch: Int32 = -1
     package var members: [DescribedMember] = []
+    /// The topology of a streams group.
+    package var subtopologies: [DescribedSubtopology] = []
 
     /// Returns the member that reads a partition.
     package func reader(of partition: TopicPartition) -> DescribedMember? {
@@ -90,7 +94,8 @@ extension Admin {
         link.send(request, deadline: deadline, code: code) { result in
             if case .success(let response) = result, response.groups.first.map(isMissing) ?? false {
                 return describeShareGroup(link) { found in
-                    completion(found.flatMapError { _ in describedClassic(result, link) })
+                    if case .success = found { return completion(found) }
+                    describeStreamsGroup(link) { completion($0 ?? describedClassic(result, link)) }
                 }
             }
             completion(describedClassic(result, link))

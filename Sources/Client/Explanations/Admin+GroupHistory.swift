@@ -32,6 +32,12 @@ package struct GroupHistory: Hashable, Sendable {
         package var isStale: Bool { silence.map { $0 > sessionTimeout / 2 } ?? false }
     }
 
+    /// Why the application of a streams group does not run, and what helps.
+    package struct Problem: Hashable, Sendable {
+        package var reason: String
+        package var remedy: String
+    }
+
     package var type = ""
     package var state = ""
     package var isPaused = false
@@ -43,6 +49,7 @@ package struct GroupHistory: Hashable, Sendable {
     /// The time since the committed offset of each partition has changed. Where a group has committed nothing of a topic, the time since
     /// its members have read it.
     package var progress: [TopicPartition: Duration] = [:]
+    package var problem: Problem?
 
     package init() {}
 }
@@ -87,6 +94,7 @@ extension GroupHistory {
             case "group.type": type = value
             case "group.state": state = value
             case "group.paused": isPaused = value == "true"
+            case "group.problem": problem = Problem(reason: parts[0], remedy: parts.dropFirst().joined(separator: " "))
             case "group.idle": isIdle = value == "true"
             case let name where name.hasPrefix("event."):
                 guard let number = Int64(name.dropFirst(6)), parts.count >= 4, let time = Int64(parts[0]) else { continue }

@@ -58,6 +58,11 @@ private struct MetricCheck: Sendable {
             // Some groups commit once a minute.
             applies: { $0 >= 120 }),
         MetricCheck(
+            metric: "martlet_streams_not_ready_seconds", severity: .warning, kind: "streams-not-ready", subject: "group {group}",
+            text: "has had no tasks for {time} because of {reason}", remedy: "`martlet group explain {group}` names the topics",
+            // Internal topics take a moment.
+            applies: { $0 >= 30 }),
+        MetricCheck(
             metric: "martlet_share_next_try_seconds", severity: .warning, kind: "share-standstill", subject: "group {group}",
             text:
                 "gives its members nothing of topic {topic}: it has as many failed records as it may have, and all wait for their "

@@ -72,7 +72,8 @@ package struct GroupLagReport: Sendable {
             partitions[index].isRead = age == nil
         }
         guard group.type != "share" else { return }
-        guard let history else { return }
+        // Members without tasks do not stand still by their own fault.
+        guard let history, history.problem == nil else { return }
         let unread = partitions.filter { $0.lag > 0 }.map {
             UnreadPartition(partition: $0.partition, next: $0.position.next, age: $0.age, reader: $0.reader)
         }

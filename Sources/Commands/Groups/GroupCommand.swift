@@ -16,7 +16,7 @@ package enum GroupCommand {
 
     private static let tableOptions = [CommandSpec.outputOption, CommandSpec.headersOption]
 
-    /// The states and types of Kafka, whose coordinators may have more than those of Martlet.
+    /// The states and types of groups.
     private static let states = [
         "Stable", "Empty", "PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling", "NotReady", "Dead",
     ]
@@ -63,6 +63,8 @@ package enum GroupCommand {
         name: "members", summary: "Show the members of groups with their assignments.", arguments: "GROUP…",
         details: """
             LAST-HEARD is the time since the last heartbeat of a member. (stale): more than half of its session timeout.
+            Members of a streams group have tasks, such as 1_2 for partition 2 of subtopology 1. TARGET has the active ones that a
+            member shall have after the present rebalance. With -o json the topology is printed, too.
             """,
         options: tableOptions + [allGroups],
         examples: [("martlet group members readers", "show the members of a group")],
@@ -126,6 +128,7 @@ package enum GroupCommand {
             let history = (try? session.history(link)) ?? GroupHistory()
             let headings = !arguments.has("--no-headers")
             try TextTable.printText(GroupListing.members(group, history, json: json, headings: headings))
+            if !json, let note = GroupTasks.note(group, history) { session.printDiagnostic(note) }
         }
         return 0
     }
@@ -188,11 +191,11 @@ package enum GroupCommand {
 }
 
 extension Session {
-    /// Returns the ids of all consumer groups and share groups, sorted. A change of groups with the marks of dead letters would bring all
+    /// Returns the ids of all consumer, share and streams groups, sorted. A change of groups with the marks of dead letters would bring all
     /// of them back, so only an export has these.
     func allGroups(withMarks: Bool = false) throws -> [String] {
         let found: [ListedGroup] = try admin { $0.listGroups(states: [], types: [], completion: $1) }
-        return found.filter { $0.protocolType.isEmpty || ["consumer", "share"].contains($0.protocolType) }
+        return found.filter { $0.protocolType.isEmpty || ["consumer", "share", "streams"].contains($0.protocolType) }
             .filter { withMarks || !$0.hasMarks }.map(\.id).sorted()
     }
 

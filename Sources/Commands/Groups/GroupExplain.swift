@@ -8,7 +8,8 @@ enum GroupExplain {
     static let spec = CommandSpec(
         name: "explain", summary: "Say why a group is behind, and print its recent events.", arguments: "GROUP…",
         details: """
-            Names the members that commit nothing, though records wait, and the records at which they may hang.
+            Names the members that commit nothing, though records wait, and the records at which they may hang. Of a streams group
+            it says why it is not ready.
 
             The events are joins, leaves and removals of members, rebalances with their durations, resets and expirations of
             offsets, and pauses. Events that came in the same order again and again are printed once, with their number; -o json has
@@ -63,7 +64,7 @@ enum GroupExplain {
         return .object([
             ("group", .string(name)), ("type", .string(history.type)), ("state", .string(history.state)),
             ("paused", .bool(history.isPaused)), ("idle", .bool(history.isIdle)), ("events", .array(events)),
-        ])
+        ] + (history.type == "streams" ? [("problem", .optional(history.problem?.reason))] : []))
     }
 }
 

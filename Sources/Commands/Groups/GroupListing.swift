@@ -15,6 +15,7 @@ enum GroupListing {
             return
                 "group \(report.group.id): its offsets mark the dead letters of \(topic) that were brought back; leave it as it is"
         }
+        if let note = GroupTasks.note(report.group, report.history) { return note }
         let (lag, isRead) = (report.lag, !report.group.members.isEmpty)
         let behind = report.partitions.count { $0.lag > 0 }
         let notes =
@@ -77,7 +78,7 @@ enum GroupListing {
                 ("state", .string(report.group.state)), ("paused", .bool(report.isPaused)), ("lag", .int(report.lag)),
                 ("partitions", .array(rows)),
                 ("standstills", .array(report.standstills.map { .string($0.text) })),
-            ] + (report.group.type == "share" ? watched.shares.fields : []))
+            ] + (report.group.type == "share" ? watched.shares.fields : GroupTasks.fields(report.group, report.history)))
     }
 
     private static func rate(_ value: Double) -> String {
@@ -108,17 +109,20 @@ enum GroupListing {
         _ group: DescribedGroup, _ history: GroupHistory, json: Bool, headings: Bool
     ) -> String {
         guard !json else { return membersDocument(group, history).text + "\n" }
+        func heard(_ member: DescribedMember) -> String {
+            let known = history.members[member.id]
+            return (known?.silence.map { TimeExpression.text($0) } ?? "-") + (known?.isStale == true ? " (stale)" : "")
+        }
+        guard group.type != "streams" else { return GroupTasks.table(group, heard: heard).text(withHeadings: headings) }
         var table = TextTable(
             "GROUP", "CONSUMER-ID", "INSTANCE-ID", "HOST", "CLIENT-ID", "PROTOCOL", "EPOCH", "LAST-HEARD",
             "PARTITIONS", "ASSIGNMENT")
         table.rows = group.members.sorted { $0.id < $1.id }.map { member in
-            let known = history.members[member.id]
-            let silence = known?.silence.map { TimeExpression.text($0) } ?? "-"
-            return [
+            [
                 group.id, member.id, member.instanceId ?? "-", member.host, member.clientId,
                 group.type == "share" ? "share" : member.isClassic ? "classic" : "consumer",
                 member.epoch < 0 ? "-" : "\(member.epoch)",
-                silence + (known?.isStale == true ? " (stale)" : ""), "\(member.assigned.count)",
+                heard(member), "\(member.assigned.count)",
                 dash(text(member.assigned)),
             ]
         }
@@ -137,13 +141,13 @@ enum GroupListing {
                 ("last_heard_seconds", known?.silence.map(seconds) ?? .null),
                 ("stale", known.map { .bool($0.isStale) } ?? .null),
                 ("target", member.target.map { .array($0.map { .string("\($0)") }) } ?? .null),
-            ])
+            ] + GroupTasks.fields(member))
         }
         return .object([
             ("group", .string(group.id)), ("type", .string(group.type)), ("state", .string(group.state)),
             ("assignor", .string(group.assignor)), ("epoch", group.epoch < 0 ? .null : .int(group.epoch)),
             ("members", .array(members)),
-        ])
+        ] + GroupTasks.fields(group, history))
     }
 
     /// Returns a text such as `logs:0,1,2 users:0`.

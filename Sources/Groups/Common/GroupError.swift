@@ -1,4 +1,4 @@
-// Errors of consumer and share groups. The codes and texts are Kafka's: clients act on the codes, and people search for the texts.
+// Errors of consumer, share and streams groups. The codes and texts are Kafka's: clients act on the codes, and people search for the texts.
 
 import Basics
 package import WireProtocol
@@ -22,11 +22,11 @@ package struct GroupError: Error, Hashable, Sendable {
             .fencedInstanceId, "Static member \(memberId) with instance id \(instance) was fenced by member \(owner).")
     }
 
-    static func fencedEpoch(_ epoch: Int32, known: Int32) -> GroupError {
+    static func fencedEpoch(_ epoch: Int32, known: Int32, of kind: String = "consumer") -> GroupError {
         let order = epoch > known ? "greater" : "smaller"
         return GroupError(
             .fencedMemberEpoch,
-            "The consumer group member has a \(order) member epoch (\(epoch)) than the one known by the group "
+            "The \(kind) group member has a \(order) member epoch (\(epoch)) than the one known by the group "
                 + "coordinator (\(known)). The member must abandon all its partitions and rejoin.")
     }
 

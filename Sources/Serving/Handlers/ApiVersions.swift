@@ -71,7 +71,7 @@ enum ApiVersionsHandler {
         let asksForMetrics = shard.server.telemetry.withLock { $0.hasSubscriptions(image) }
         return ApiVersionsResponse {
             $0.apiKeys = shard.server.apis.served(on: kind).filter { asksForMetrics || !metrics.contains($0.key) }.map(entry)
-            for feature in SupportedFeatures.all where SupportedFeatures.announced.contains(feature.name) {
+            for feature in SupportedFeatures.all {
                 // Java clients that use version 3 close the connection when a feature has the minimum version 0.
                 if version >= 4 || feature.range.lowerBound > 0 {
                     $0.supportedFeatures.append(

@@ -73,10 +73,7 @@ extension Call {
     /// The client as the controller knows it, for a request that the broker sends for it now: the call's own, or another one in
     /// `version`. The client gives it up when its connection ends.
     func requestingClient(version: Int16? = nil) -> RequestingClient {
-        let origin = context.origin
-        var client = RequestingClient(
-            clientId: context.clientId, correlationId: context.correlationId, version: version ?? context.version,
-            host: origin.remoteAddress.host, principal: origin.principal, listener: origin.listener)
+        var client = controllerClient(version: version ?? context.version)
         let withdrawal = Withdrawal()
         client.withdrawal = withdrawal
         if canBeAnswered {
@@ -85,5 +82,13 @@ extension Call {
             withdrawal.withdraw()
         }
         return client
+    }
+
+    /// The client as the controller knows it, for a request that goes on after the call has its response.
+    func controllerClient(version: Int16) -> RequestingClient {
+        let origin = context.origin
+        return RequestingClient(
+            clientId: context.clientId, correlationId: context.correlationId, version: version, host: origin.remoteAddress.host,
+            principal: origin.principal, listener: origin.listener)
     }
 }

@@ -63,12 +63,13 @@ enum GroupList {
 
     // MARK: Words
 
-    static func kind(_ type: String) -> String { type == "share" ? "share group" : "consumer group" }
+    static func kind(_ type: String) -> String { type == "share" || type == "streams" ? "\(type) group" : "consumer group" }
 
     static func state(_ state: String) -> String {
         switch state {
         case "Empty": "no members"
         case "Stable": "has members"
+        case "NotReady": "not ready"
         case "PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling": "in a rebalance"
         default: state.lowercased()
         }

@@ -26,7 +26,7 @@ enum GroupPage {
             \(chart(visit.activity.lag(of: name), report))
             <h2>Partitions</h2>\(partitions(report, visit.query).html)
             <h2>Members</h2>\(members(report, visit.query).html)
-            <h2>What has happened</h2>\(events(report).html)
+            \(StreamsTables.sections(report.group, visit.query))<h2>What has happened</h2>\(events(report).html)
             \(Layout.commands(["martlet", "offsets", "-g", name], ["martlet", "group", "explain", name]))
             """
         return .page(Page(title: "Group \(name)", section: .groups, body: body, isLive: true))

@@ -33,6 +33,12 @@ struct GroupVerdict {
                 \(topic)</a> were put back. Nobody reads with this group: leave it as it is.
                 """)
         }
+        if let problem = report.history?.problem {
+            return GroupVerdict(.bad, "<strong>The application cannot run.</strong> \(problem.reason)<br>\(problem.remedy)")
+        }
+        if report.group.state == "NotReady" {
+            return GroupVerdict(.bad, "<strong>The group is not ready.</strong> The logs of its members say which topics do not fit.")
+        }
         if report.isPaused {
             return GroupVerdict(
                 .warning, "<strong>The group is paused.</strong> \(backlog(report)). Its members read on when you resume it.")

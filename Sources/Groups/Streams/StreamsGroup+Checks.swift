@@ -1,0 +1,150 @@
+// What a heartbeat of a streams group must fulfil before the group acts on it. The order and the texts are Kafka's.
+
+import Basics
+import WireProtocol
+
+extension StreamsGroup {
+    /// The most bytes that a record has besides the texts of the request.
+    private static let recordOverhead = 1024
+
+    /// Throws if the request is invalid for any group.
+    static func check(_ request: StreamsGroupHeartbeatRequest, _ client: GroupClient, _ settings: GroupSettings) throws(GroupError) {
+        let topology = request.topology.map { Topology($0) }
+        try topology?.checkNames()
+        let texts: [(String?, String)] = [
+            (request.memberId, "MemberId"), (request.groupId, "GroupId"), (request.instanceId, "InstanceId"),
+            (request.rackId, "RackId"),
+        ]
+        for (text, field) in texts where text?.utf8.allSatisfy({ $0 <= 32 }) ?? false {
+            throw GroupError(.invalidRequest, "\(field) can't be empty.")
+        }
+        if let message = epochError(request) { throw GroupError(.invalidRequest, message) }
+        let lists = [request.activeTasks, request.standbyTasks, request.warmupTasks].count { $0 != nil }
+        guard lists == 0 || lists == 3 else { throw GroupError(.invalidRequest, "If one task-type is non-null, all must be non-null.") }
+        guard topology == nil || request.memberEpoch == ConsumerGroupMember.joining else {
+            throw GroupError(.invalidRequest, "Topology can only be provided when (re-)joining.")
+        }
+        try topology?.checkParts()
+        try checkSize(topology?.encodedSize(version: 0) ?? 0, of: "topology", request, settings)
+    }
+
+    private static func epochError(_ request: StreamsGroupHeartbeatRequest) -> String? {
+        switch request.memberEpoch {
+        case ConsumerGroupMember.joining:
+            if request.rebalanceTimeoutMs == -1 { return "RebalanceTimeoutMs must be provided in first request." }
+            let lists = [(request.activeTasks, "Active"), (request.standbyTasks, "Standby"), (request.warmupTasks, "Warmup")]
+            for (list, role) in lists where list?.isEmpty != true { return "\(role)Tasks must be empty when (re-)joining." }
+            return request.topology == nil ? "Topology must be non-null when (re-)joining." : nil
+        case ConsumerGroupMember.leavingTemporarily: return request.instanceId == nil ? "InstanceId can't be null." : nil
+        case ..<ConsumerGroupMember.leavingTemporarily:
+            return "MemberEpoch is \(request.memberEpoch), but must be greater than or equal to -2."
+        default: return nil
+        }
+    }
+
+    /// Throws if a value of `size` bytes does not fit into a record, or the ids do not fit into its key.
+    static func checkSize(
+        _ size: Int, of subject: String, _ request: StreamsGroupHeartbeatRequest, _ settings: GroupSettings
+    ) throws(GroupError) {
+        let ids = [request.groupId.utf8.count, request.memberId.utf8.count]
+        guard ids.allSatisfy({ $0 <= Int16.max }), ids.reduce(size + recordOverhead, +) <= settings.recordBytesMax else {
+            throw GroupError(
+                .invalidRequest, "The \(subject) is too large: it must fit into a record of \(settings.recordBytesMax) bytes.")
+        }
+    }
+
+    // MARK: The member
+
+    /// Returns the member before the request, and the static member that it replaces.
+    func member(
+        for request: StreamsGroupHeartbeatRequest, owned: Tasks?, _ settings: GroupSettings
+    ) throws(GroupError) -> (before: StreamsMember, replaced: StreamsMember?) {
+        let memberId = request.memberId
+        guard request.memberEpoch == ConsumerGroupMember.joining else {
+            let known = try knownMember(memberId, instance: request.instanceId)
+            try StreamsGroup.checkEpoch(request.memberEpoch, of: known, owned: owned)
+            return (known, nil)
+        }
+        guard let instance = request.instanceId, let former = staticMembers[instance].flatMap({ members[$0] }) else {
+            guard members[memberId] != nil || members.count < settings.streams.sizeMax else {
+                throw GroupError(
+                    .groupMaxSizeReached,
+                    "The streams group has reached its maximum capacity of \(settings.streams.sizeMax) members.")
+            }
+            return (members[memberId] ?? StreamsMember(id: memberId), nil)
+        }
+        // The response to its join was lost, or it was fenced.
+        if former.id == memberId, former.epoch != ConsumerGroupMember.leavingTemporarily { return (former, nil) }
+        guard former.epoch == ConsumerGroupMember.leavingTemporarily else {
+            throw GroupError(
+                .unreleasedInstanceId,
+                "Static member \(memberId) with instance id \(instance) cannot join the group because the instance id is owned by "
+                    + "\(former.id) member.")
+        }
+        guard former.id == memberId || members[memberId] == nil else {
+            throw GroupError(.invalidRequest, "Member \(memberId) cannot take the instance id \(instance): it is a member already.")
+        }
+        var successor = former
+        (successor.id, successor.epoch, successor.previousEpoch) = (memberId, 0, 0)
+        return (successor, former)
+    }
+
+    /// Returns a member that has joined before. Throws if its instance id belongs to another one.
+    func knownMember(_ memberId: String, instance: String?) throws(GroupError) -> StreamsMember {
+        if let instance {
+            guard let owner = staticMembers[instance] else { throw GroupError(.unknownMemberId, "Instance id \(instance) is unknown.") }
+            guard owner == memberId else { throw .fencedInstance(memberId, instance, by: owner) }
+        }
+        guard let member = members[memberId] else { throw .unknownMember(memberId, id) }
+        return member
+    }
+
+    /// Checks the member epoch of a request. A member that has lost the last response sends its previous epoch, and owns only tasks that
+    /// it has been assigned. It may not have heard yet that one of its standbys has become active.
+    private static func checkEpoch(_ epoch: Int32, of member: StreamsMember, owned: Tasks?) throws(GroupError) {
+        guard member.state != .unknown || owned?.isEmpty == true else {
+            throw GroupError(
+                .fencedMemberEpoch, "The streams group member is in a unknown state. The member must abandon all its tasks and rejoin.")
+        }
+        if epoch == member.epoch { return }
+        let ownsAssigned = owned?.allSatisfy { member.assigned[$0.key] == $0.value || member.assigned[$0.key] == .active } ?? false
+        guard epoch < member.epoch, epoch == member.previousEpoch, ownsAssigned else {
+            throw .fencedEpoch(epoch, known: member.epoch, of: "streams")
+        }
+    }
+
+    // MARK: The topology
+
+    /// Returns the topology that counts after the request, held against the present topics.
+    func topology(
+        after request: StreamsGroupHeartbeatRequest, _ context: GroupContext
+    ) throws(GroupError) -> (topology: Topology, configured: ConfiguredTopology) {
+        let sent = request.topology.map { Topology($0) }
+        guard let counting = topology ?? sent else {
+            throw GroupError(.fencedMemberEpoch, "The streams group has no topology. The member must abandon all its tasks and rejoin.")
+        }
+        if let sent, sent.epoch >= counting.epoch {
+            guard sent.epoch == counting.epoch, sent.sortedSubtopologies == counting.sortedSubtopologies else {
+                throw GroupError(.invalidRequest, "Topology updates are not supported yet.")
+            }
+        }
+        if let configured, !hasNewTopics { return (counting, configured) }
+        return (counting, try ConfiguredTopology(counting, context.image))
+    }
+
+    /// Throws if a member reports a task that neither exists nor was given to it.
+    static func checkTasks(_ owned: Tasks, of member: StreamsMember, _ configured: ConfiguredTopology) throws(GroupError) {
+        guard configured.problem == nil else { return }
+        let invalid = owned.keys.filter { task in
+            member.assigned[task] == nil && member.revoking[task] == nil
+                && !(0..<(configured.taskCounts[task.subtopology] ?? 0)).contains(Int(task.partition))
+        }
+        guard let task = invalid.min() else { return }
+        guard let count = configured.taskCounts[task.subtopology] else {
+            throw GroupError(.invalidRequest, "Subtopology \(task.subtopology) does not exist in the topology.")
+        }
+        throw GroupError(
+            .invalidRequest,
+            "Task \(task.partition) for subtopology \(task.subtopology) is invalid. Number of tasks for this subtopology: \(count)")
+    }
+}

@@ -1,0 +1,139 @@
+// What tools and metrics learn of a streams group.
+
+package import Basics
+import ClusterImage
+import Coordination
+import WireProtocol
+
+/// What metrics tell of a streams group with members.
+package struct StreamsSample: Sendable {
+    package var group: String
+    /// The number of tasks that members have, by role.
+    package var tasks: [TaskRole: Int] = [:]
+    /// Why the group has no tasks, in a few words, and since when.
+    package var problem: (reason: String, since: Instant)?
+}
+
+extension StreamsGroup {
+    private typealias Described = StreamsGroupDescribeResponse
+
+    /// The state of the group, in Kafka's words.
+    package var stateName: String {
+        if members.isEmpty { return "Empty" }
+        if !isReady { return "NotReady" }
+        if epoch > targetEpoch { return "Assigning" }
+        return members.values.allSatisfy { $0.isReconciled(to: targetEpoch) } ? "Stable" : "Reconciling"
+    }
+
+    var listed: ListGroupsResponse.ListedGroup {
+        ListGroupsResponse.ListedGroup {
+            ($0.groupId, $0.groupState) = (id, stateName)
+            ($0.protocolType, $0.groupType) = ("streams", "streams")
+        }
+    }
+
+    var sample: StreamsSample {
+        var sample = StreamsSample(group: id)
+        for member in members.values {
+            for role in member.assigned.values { sample.tasks[role, default: 0] += 1 }
+        }
+        guard let since = notReadySince, let code = configured?.problem?.code else { return sample }
+        switch code {
+        case .missingSourceTopics: sample.problem = ("missing source topics", since)
+        case .missingInternalTopics: sample.problem = ("missing internal topics", since)
+        default: sample.problem = ("topics whose partitions do not fit", since)
+        }
+        return sample
+    }
+
+    func explained(_ context: GroupContext) -> GroupExplanation {
+        var explanation = GroupExplanation(
+            type: "streams", state: stateName, isPaused: context.isPaused, ownsNothing: owners.isEmpty, events: history.events,
+            members: sortedMembers.map { member in
+                GroupExplanation.Member(
+                    id: member.id, silence: history.silence(of: member.id, context.moment),
+                    sessionTimeout: context.settings.streams.sessionTimeout,
+                    isAwaited: !member.revoking.isEmpty || context.isPaused && !member.assigned.isEmpty)
+            })
+        explanation.problem = problem(context.image)
+        return explanation
+    }
+
+    /// Why the application does not run, and what helps. An application ends by itself for some of these reasons, so an empty group has
+    /// them, too.
+    private func problem(_ image: ClusterImage) -> GroupExplanation.Problem? {
+        if let status = shutdownStatus {
+            return .init(reason: status.detail, remedy: "See the log of that member. Start the application when all members have gone.")
+        }
+        guard let status = topology.flatMap({ try? ConfiguredTopology($0, image) })?.problem else { return nil }
+        switch status.code {
+        case .missingSourceTopics: return .init(reason: status.detail, remedy: "Create them with martlet topic create.")
+        case .missingInternalTopics:
+            guard !members.isEmpty || !creation.failure.isEmpty else { return nil }
+            return .init(
+                reason: status.detail + creation.failure,
+                remedy: "The application creates them if it has the right CREATE, and its settings for them are possible.")
+        default:
+            return .init(
+                reason: status.detail,
+                remedy: "Topics that are joined need equally many partitions, and internal topics as many as their sources.")
+        }
+    }
+
+    // MARK: StreamsGroupDescribe
+
+    var described: StreamsGroupDescribeResponse.DescribedGroup {
+        Described.DescribedGroup {
+            ($0.groupId, $0.groupState, $0.assignorName) = (id, stateName, "sticky")
+            ($0.groupEpoch, $0.assignmentEpoch) = (epoch, targetEpoch)
+            $0.topology = topology.map { topology in
+                Described.Topology { ($0.epoch, $0.subtopologies) = (topology.epoch, topology.sortedSubtopologies.map(describe)) }
+            }
+            $0.members = sortedMembers.map(describe)
+        }
+    }
+
+    private func describe(_ part: Topology.Subtopology) -> Described.Subtopology {
+        func describe(_ topics: [Topology.TopicInfo]) -> [Described.TopicInfo] {
+            topics.sorted { $0.name < $1.name }.map { topic in
+                Described.TopicInfo {
+                    ($0.name, $0.replicationFactor) = (topic.name, topic.replicationFactor)
+                    $0.partitions = configured?.partitions[topic.name].map { Int32(clamping: $0) } ?? topic.partitions
+                    $0.topicConfigs = topic.topicConfigs.map { entry in .init { ($0.key, $0.value) = (entry.key, entry.value) } }
+                }
+            }
+        }
+        return Described.Subtopology {
+            $0.subtopologyId = part.subtopologyId
+            ($0.sourceTopics, $0.repartitionSinkTopics) = (part.sourceTopics.sorted(), part.repartitionSinkTopics.sorted())
+            $0.stateChangelogTopics = describe(part.stateChangelogTopics)
+            $0.repartitionSourceTopics = describe(part.repartitionSourceTopics)
+        }
+    }
+
+    private func describe(_ member: StreamsMember) -> Described.Member {
+        func assignment(_ tasks: Tasks) -> Described.Assignment {
+            Described.Assignment {
+                ($0.activeTasks, $0.standbyTasks) = (tasks.listed(.active), tasks.listed(.standby))
+                $0.warmupTasks = tasks.listed(.warmup)
+            }
+        }
+        func offsets(_ reported: [TaskId: Int64]?) -> [Described.TaskOffset] {
+            (reported ?? [:]).sorted { $0.key < $1.key }.map { task, offset in
+                Described.TaskOffset { ($0.subtopologyId, $0.partition, $0.offset) = (task.subtopology, task.partition, offset) }
+            }
+        }
+        let said = member.metadata
+        return Described.Member {
+            ($0.memberId, $0.memberEpoch, $0.instanceId, $0.rackId) = (member.id, member.epoch, said.instanceId, said.rackId)
+            ($0.clientId, $0.clientHost) = (said.clientId, said.clientHost)
+            ($0.topologyEpoch, $0.processId) = (said.topologyEpoch, said.processId)
+            $0.userEndpoint = said.userEndpoint.map { endpoint in .init { ($0.host, $0.port) = (endpoint.host, endpoint.port) } }
+            $0.clientTags = said.clientTags.map { tag in .init { ($0.key, $0.value) = (tag.key, tag.value) } }
+            $0.taskOffsets = offsets(taskOffsets[member.id]?.current)
+            $0.taskEndOffsets = offsets(taskOffsets[member.id]?.end)
+            $0.assignment = assignment(member.assigned)
+            $0.targetAssignment = assignment(targets[member.id] ?? [:])
+        }
+    }
+}

@@ -1,0 +1,31 @@
+// Metrics of streams groups, on the node of their coordinator.
+
+import Basics
+import Groups
+
+extension MetricTable {
+    static let streams: [Metric] = [
+        .gauge("martlet_streams_tasks", by: "group", "role", help: "Tasks that the members of a streams group have, by their role.") {
+            sample in
+            sample.streamsGroups.flatMap { group in
+                TaskRole.allCases.map { LabeledValue(group.group, $0.rawValue, value: group.tasks[$0] ?? 0) }
+            }
+        },
+        .gauge(
+            "martlet_streams_not_ready_seconds", by: "group", "reason",
+            help: "Time for which a streams group has members and no tasks, since its topics do not fit its topology."
+        ) { sample in
+            sample.streamsGroups.compactMap { group in
+                group.problem.map { LabeledValue(group.group, $0.reason, value: sample.now - $0.since) }
+            }
+        },
+    ]
+}
+
+extension NodeSample {
+    /// Clients name groups, so that their number has a limit. Those that are not ready come first.
+    fileprivate var streamsGroups: [StreamsSample] {
+        let all = loops.flatMap(\.groups).flatMap(\.streams)
+        return Array(all.sorted { ($0.problem == nil ? 1 : 0, $0.group) < ($1.problem == nil ? 1 : 0, $1.group) }.prefix(1000))
+    }
+}

@@ -1,0 +1,110 @@
+// StreamsGroupHeartbeat, StreamsGroupDescribe and StreamsGroupTopologyDescriptionUpdate: groups of Kafka Streams (KIP-1071).
+
+import Authorization
+import Basics
+import ClusterImage
+import Configuration
+import Coordinators
+import Groups
+import Metadata
+import Replicas
+import WireProtocol
+
+extension Call {
+    /// Why this node serves no streams groups; nil if it does.
+    fileprivate var streamsError: String? {
+        guard shard.view.image.level(of: "streams.version") >= 1 else {
+            return "The cluster offers no streams groups: raise its feature streams.version to 1."
+        }
+        guard shard.node.configuration.list("group.coordinator.rebalance.protocols").contains("streams") else {
+            return "The broker offers no streams groups: add streams to its group.coordinator.rebalance.protocols."
+        }
+        return nil
+    }
+}
+
+enum StreamsGroupHeartbeatHandler {
+    private static let creationTimeout: Duration = .seconds(10)
+
+    static func handle(_ request: StreamsGroupHeartbeatRequest, _ call: Call) {
+        if let text = call.streamsError { return fail(.unsupportedVersion, call, text) }
+        // Members stay until they leave.
+        if request.memberEpoch == 0, let error = call.shard.node.error(without: .streamsGroups) {
+            return fail(error.code, call, error.text)
+        }
+        let client = call.groupClient()
+        call.askCoordinator(of: request.groupId) { core, token, moment in
+            core.streamsGroupHeartbeat(request, client, token, moment)
+        } then: { outcome in
+            switch outcome {
+            case .success(let reply):
+                if !reply.topicsToCreate.isEmpty { create(reply.topicsToCreate, of: request.groupId, call) }
+                call.answer(reply.response, repeatedBy: reply.lease)
+            case .failure(let error): fail(error.code, call)
+            }
+        }
+    }
+
+    /// Has the controller create internal topics in the name of the client, and tells the coordinator which are still missing.
+    private static func create(_ topics: [CreateTopicsRequest.CreatableTopic], of groupId: String, _ call: Call) {
+        let (shard, client) = (call.shard, call.controllerClient(version: CreateTopicsRequest.versions.upperBound))
+        let request = CreateTopicsRequest { $0.topics = topics }
+        shard.node.sendToController(request, of: client, timeout: creationTimeout, on: call.loop) { result in
+            let response = (try? result.get()) ?? request.errorResponse(.requestTimedOut)
+            // An existing topic is one that this node has not heard of yet.
+            let failures = response.topics.filter { $0.errorCode.isError && $0.errorCode != .topicAlreadyExists }
+                .map { (topic: $0.name, reason: $0.errorMessage ?? $0.errorCode.message) }
+            shard.groups.ask(groupId) { core, token, _ in
+                core.endTopicCreation(of: groupId, failures: failures, token)
+            } then: { _ in
+            }
+        }
+    }
+
+    private static func fail(_ code: ErrorCode, _ call: Call, _ message: String? = nil) {
+        call.answer(StreamsGroupHeartbeatResponse { ($0.errorCode, $0.errorMessage) = (code, message) })
+    }
+}
+
+enum StreamsGroupDescribeHandler {
+    private typealias Described = StreamsGroupDescribeResponse.DescribedGroup
+
+    /// The status of a description of the topology that no plug-in has stored.
+    private static let notStored: Int8 = 1
+
+    static func handle(_ request: StreamsGroupDescribeRequest, _ call: Call) {
+        let operations = request.includeAuthorizedOperations ? AuthorizedOperations.group : Int32.min
+        let isServed = call.streamsError == nil
+        GroupResponseCollector<Described>.collect(request.groupIds.count, call) { index in
+            Described(failing: request.groupIds[index], .invalidRequest)
+        } request: { index, add in
+            let groupId = request.groupIds[index]
+            guard isServed else { return add(Described(failing: groupId, .unsupportedVersion)) }
+            call.askCoordinator(of: groupId) { core, token, _ in
+                core.describeStreamsGroup(groupId, token)
+            } then: { outcome in
+                switch outcome {
+                case .success(var described):
+                    guard !described.errorCode.isError else { return add(described) }
+                    described.authorizedOperations = operations
+                    if request.includeTopologyDescription { described.topologyDescriptionStatus = notStored }
+                    add(described)
+                case .failure(let error): add(Described(failing: groupId, error.code))
+                }
+            }
+        } done: { groups in
+            call.answer(StreamsGroupDescribeResponse { $0.groups = groups })
+        }
+    }
+}
+
+enum TopologyDescriptionHandler {
+    /// Kafka keeps descriptions only with a plug-in, and responds so without one. No heartbeat asks for a description.
+    static func handle(_ request: StreamsGroupTopologyDescriptionUpdateRequest, _ call: Call) {
+        call.answer(
+            StreamsGroupTopologyDescriptionUpdateResponse {
+                $0.errorCode = .unsupportedVersion
+                $0.errorMessage = "The broker has no streams group topology description plugin configured."
+            })
+    }
+}
