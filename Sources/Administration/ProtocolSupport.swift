@@ -62,7 +62,8 @@ package enum ProtocolSupport {
             "a commit after a timeout gets PRODUCER_FENCED, from which Kafka Streams recovers (KAFKA-20785); earlier releases of Kafka"
                 + " respond INVALID_TXN_STATE"
         case .joinGroup: "at most 100 protocols, since the coordinator compares those of all members"
-        case .streamsGroupHeartbeat: "a member that reports other tasks than it should have gets them again; Kafka sends them only once"
+        case .streamsGroupHeartbeat:
+            "a member that reports other tasks than it should have gets them again; Kafka sends them only once"
         case .streamsGroupTopologyDescriptionUpdate: "UNSUPPORTED_VERSION, as in Kafka without a plug-in that keeps descriptions"
         case .alterClientQuotas:
             "an entity that a request has twice stays as it is, as its error says; Kafka makes the first change"

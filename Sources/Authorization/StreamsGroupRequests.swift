@@ -41,7 +41,8 @@ extension StreamsGroupDescribeRequest: GuardedRequest {
                     access.limit(&response.groups[index].authorizedOperations, Resource(.group, group.groupId))
                 } else {
                     response.groups[index] = .init(failing: group.groupId, .topicAuthorizationFailed)
-                    response.groups[index].errorMessage = "The described group uses topics that the client is not authorized to describe."
+                    response.groups[index].errorMessage =
+                        "The described group uses topics that the client is not authorized to describe."
                 }
             }
             response.groups += refused.map { .init(failing: $0, .groupAuthorizationFailed) }

@@ -101,14 +101,17 @@ extension GroupCoordinator {
 
     /// Decides the part of a StreamsGroupDescribe request for one group. The description has the committed state only.
     package mutating func describeStreamsGroup(
-        _ groupId: String, _ token: ReplyToken<StreamsGroupDescribeResponse.DescribedGroup>
+        _ groupId: String, wantsTopologyDescription: Bool, _ token: ReplyToken<StreamsGroupDescribeResponse.DescribedGroup>
     ) -> GroupResult {
         var result = GroupResult()
         result.isImmediate = true
         var described = StreamsGroupDescribeResponse.DescribedGroup { $0.groupId = groupId }
         switch committedGroup(groupId) {
         case _ where groupId.isEmpty: described.errorCode = .invalidGroupId
-        case .streams(let group): described = group.described
+        case .streams(let group):
+            described = group.described
+            // 1 says that none is stored.
+            if wantsTopologyDescription { described.topologyDescriptionStatus = 1 }
         case .missing: (described.errorCode, described.errorMessage) = (.groupIdNotFound, "Group \(groupId) not found.")
         case .classic, .consumer, .share:
             (described.errorCode, described.errorMessage) = (.groupIdNotFound, "Group \(groupId) is not a streams group.")

@@ -5,7 +5,8 @@ import Groups
 
 extension MetricTable {
     static let streams: [Metric] = [
-        .gauge("martlet_streams_tasks", by: "group", "role", help: "Tasks that the members of a streams group have, by their role.") {
+        .gauge("martlet_streams_tasks", by: "group", "role", help: "Tasks that the members of a streams group have, by their role.")
+        {
             sample in
             sample.streamsGroups.flatMap { group in
                 TaskRole.allCases.map { LabeledValue(group.group, $0.rawValue, value: group.tasks[$0] ?? 0) }

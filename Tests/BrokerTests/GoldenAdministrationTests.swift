@@ -120,8 +120,7 @@ import WireProtocol
             $0.clientSoftwareVersion = "1"
         }
         let answer = try peer.call(request, version: 4)
-        // Groups of Kafka Streams are not served.
-        let wanted = expected.finalizedFeatures.filter { $0.name != "streams.version" }
+        let wanted = expected.finalizedFeatures
         #expect(Set(answer.supportedFeatures.map(\.name)) == Set(wanted.map(\.name)))
         // Java clients that use version 3 accept no minimum version below 1.
         #expect(try peer.call(request, version: 3).supportedFeatures.map(\.name) == ["metadata.version"])

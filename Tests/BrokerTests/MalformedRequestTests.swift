@@ -68,6 +68,8 @@ private enum Owed: Equatable {
         .createDelegationToken: [.delegationTokenRequestNotAllowed], .renewDelegationToken: [.delegationTokenRequestNotAllowed],
         .expireDelegationToken: [.delegationTokenRequestNotAllowed],
         .describeDelegationToken: [.delegationTokenRequestNotAllowed],
+        .streamsGroupHeartbeat: [.notCoordinator], .streamsGroupDescribe: [.notCoordinator],
+        .streamsGroupTopologyDescriptionUpdate: [.unsupportedVersion],
         .shareGroupHeartbeat: [.notCoordinator], .shareGroupDescribe: [.notCoordinator],
         .describeShareGroupOffsets: [.none, .notCoordinator], .alterShareGroupOffsets: [.notCoordinator],
         .deleteShareGroupOffsets: [.notCoordinator],

@@ -43,7 +43,7 @@ import WireProtocol
         throw TestFailure("not within 30 s: \(what)")
     }
 
-    @Test func `transactions and share groups wait for the last node of an older release`() throws {
+    @Test func `transactions, share groups and streams groups wait for the last node of an older release`() throws {
         let node = try FakeVoter(Self.older)
         try withBroker(Peer.controllerSettings) { broker in
             try broker.registerOthers([9], port: node.port)
@@ -60,17 +60,20 @@ import WireProtocol
             let refused = try join(peer)
             #expect(refused.errorCode == .unsupportedVersion)
             #expect(refused.errorMessage == "The cluster offers no share groups \(reason).")
+            let streams = try peer.call(StreamsGroupHeartbeatRequest { $0.groupId = "counts" }, version: 1)
+            #expect(streams.errorCode == .unsupportedVersion)
+            #expect(streams.errorMessage == "The cluster offers no streams groups \(reason).")
             #expect(try peer.partitionCount(of: "__transaction_state") == 0)
-            #expect(broker.log.holding("does not offer a feature yet").count == 4)
+            #expect(broker.log.holding("does not offer a feature yet").count == 5)
             #expect(
                 try peer.metric("martlet_feature_waiting", of: 1).contains { $0.contains("transactions") && $0.contains("node 9") })
 
             // The node is upgraded.
-            try broker.registerOthers([9], port: node.port, martletVersion: 2)
+            try broker.registerOthers([9], port: node.port, martletVersion: 3)
             _ = try peer.create("__transaction_state", on: [1])
             #expect(try peer.beginProducer("tx").errorCode == .none)
             _ = try eventually("a member joins") { try join(peer).errorCode == .none ? true : nil }
-            #expect(broker.log.holding("offers a feature now").count == 4)
+            #expect(broker.log.holding("offers a feature now").count == 5)
             #expect(try peer.metric("martlet_feature_waiting", of: 1).isEmpty)
         }
     }

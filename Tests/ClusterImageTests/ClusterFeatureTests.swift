@@ -38,7 +38,7 @@ import WireProtocol
     }
 
     @Test func `a cluster whose nodes have this release offers everything, whoever is down`() {
-        let nodes: [Int32: Int16?] = [1: 2, 2: 2, 3: 2]
+        let nodes: [Int32: Int16?] = [1: 3, 2: 3, 3: 3]
         let found = gaps(image(nodes, controllers: nodes, fenced: [2, 3]), voters: [1, 2, 3, 4])
         #expect(found == FeatureGaps())
     }
@@ -53,8 +53,10 @@ import WireProtocol
     }
 
     @Test func `a feature waits for the nodes below its own level`() {
-        let found = gaps(image([1: 2, 2: 1]))
-        #expect(found.certain.map(\.feature) == [.delaysAndIds] && found[.delaysAndIds]?.end == "node 2 is upgraded")
+        let found = gaps(image([1: 3, 2: 1]))
+        #expect(
+            found.certain.map(\.feature) == [.delaysAndIds, .streamsGroups] && found[.delaysAndIds]?.end == "node 2 is upgraded")
+        #expect(gaps(image([1: 3, 2: 2])).certain.map(\.feature) == [.streamsGroups])
     }
 
     @Test func `voters of Apache Kafka forget settings, and have the rest`() {

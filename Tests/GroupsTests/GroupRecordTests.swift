@@ -29,8 +29,8 @@ import WireProtocol
         }
     }
 
-    @Test func `a record of another coordinator is kept as it is`() throws {
-        let record = try GroupRecord(key: ByteSlice([0, 17, 0, 1, 103]), value: nil)
-        #expect(record == .other(PlainRecord(key: [0, 17, 0, 1, 103], value: nil)))
+    @Test func `a record of an unknown type is kept as it is`() throws {
+        let record = try GroupRecord(key: ByteSlice([0, 99, 0, 1, 103]), value: nil)
+        #expect(record == .other(PlainRecord(key: [0, 99, 0, 1, 103], value: nil)))
     }
 }

@@ -72,4 +72,54 @@ import Testing
         group.commit("A", offset: 8, partition: 0, 9)
         try group.text.compare(with: "offset-commit-fenced-by-an-epoch")
     }
+
+    @Test func `streams group begins`() throws {
+        let group = GroupTranscript(
+            "Two instances of a streams application start (KIP-1071). They get tasks after the initial delay, when the internal topics exist."
+        )
+        group.streamsHeartbeat("A", 0)
+        group.createTopic("c", 4)
+        group.createTopic("r", 4)
+        group.streamsHeartbeat("B", 0)
+        group.wait(.seconds(3))
+        group.streamsHeartbeat("A", 1)
+        group.streamsHeartbeat("B", 1)
+        try group.text.compare(with: "streams-group-begins")
+    }
+
+    @Test func `streams standby takes over`() throws {
+        let group = GroupTranscript(
+            "A second instance joins a streams group with one standby. Later the first one is killed, and the standbys become active."
+        )
+        group.coordinator.configure("g", "streams.num.standby.replicas", "1")
+        group.coordinator.configure("g", "streams.initial.rebalance.delay.ms", "0")
+        for name in ["c", "r"] { group.coordinator.createTopic(name, 4) }
+        group.streamsHeartbeat("A", 0)
+        group.wait(.seconds(5))
+        group.streamsHeartbeat("B", 0)
+        group.streamsHeartbeat("A", 2)
+        group.streamsHeartbeat("A", 2, reports: true)
+        group.wait(.seconds(30))
+        group.streamsHeartbeat("B", 3, reports: true)
+        group.wait(.seconds(15))
+        group.streamsHeartbeat("B", 3, reports: true)
+        try group.text.compare(with: "streams-standby-takes-over")
+    }
+
+    @Test func `streams threads share no task`() throws {
+        let group = GroupTranscript(
+            "A second thread of one process joins a streams group. It gets no standbys, and waits until the first one has closed its tasks."
+        )
+        group.coordinator.configure("g", "streams.num.standby.replicas", "1")
+        group.coordinator.configure("g", "streams.initial.rebalance.delay.ms", "0")
+        for name in ["c", "r"] { group.coordinator.createTopic(name, 4) }
+        group.streamsHeartbeat("A", 0, process: "one")
+        group.streamsHeartbeat("B", 0, process: "one")
+        group.wait(.seconds(1))
+        group.streamsHeartbeat("B", 2)
+        group.streamsHeartbeat("A", 2)
+        group.streamsHeartbeat("A", 2, reports: true)
+        group.streamsHeartbeat("B", 3)
+        try group.text.compare(with: "streams-threads-share-no-task")
+    }
 }

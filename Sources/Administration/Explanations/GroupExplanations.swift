@@ -56,7 +56,9 @@ enum GroupExplanations {
             ("group.type", explanation.type), ("group.state", explanation.state), ("group.paused", "\(explanation.isPaused)"),
             ("group.idle", "\(explanation.ownsNothing)"),
         ]
-        if let problem = explanation.problem { entries.append(("group.problem", Explanations.joined([problem.reason, problem.remedy]))) }
+        if let problem = explanation.problem {
+            entries.append(("group.problem", Explanations.joined([problem.reason, problem.remedy])))
+        }
         entries += explanation.events.map { event in
             let digits = String(event.number)
             let number = String(repeating: "0", count: max(0, 10 - digits.count)) + digits

@@ -46,7 +46,8 @@ extension Admin {
 extension DescribedGroup {
     fileprivate init(_ group: StreamsGroupDescribeResponse.DescribedGroup) {
         self.init(
-            id: group.groupId, type: "streams", state: group.groupState, protocolType: "streams", assignor: group.assignorName ?? "",
+            id: group.groupId, type: "streams", state: group.groupState, protocolType: "streams",
+            assignor: group.assignorName ?? "",
             epoch: group.groupEpoch, assignmentEpoch: group.assignmentEpoch)
         subtopologies = (group.topology?.subtopologies ?? []).map { part in
             DescribedSubtopology(
@@ -80,6 +81,7 @@ extension DescribedTasks.Assignment {
                 entry.partitions.sorted().map { "\(entry.subtopologyId)_\($0)" }
             }
         }
-        self.init(active: names(assignment.activeTasks), standby: names(assignment.standbyTasks), warmup: names(assignment.warmupTasks))
+        self.init(
+            active: names(assignment.activeTasks), standby: names(assignment.standbyTasks), warmup: names(assignment.warmupTasks))
     }
 }

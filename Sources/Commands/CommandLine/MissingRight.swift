@@ -23,7 +23,9 @@ struct MissingRight {
         case .clusterAuthorizationFailed: type = Self.operations[.topic]?[.write]?.contains(path) ?? false ? .topic : .cluster
         default: return nil
         }
-        name = arguments.resourceNames.first(where: text.contains) ?? (type == .topic ? arguments.resourceNames.first : nil)
+        let named = arguments.resourceNames.first(where: text.contains) ?? (type == .topic ? arguments.resourceNames.first : nil)
+        // The broker does not say which topic of a streams group it hides.
+        name = text.contains("group uses topics") ? nil : named
         let topic = type == .topic ? name : arguments.positional.first
         membership =
             if ["consume", "work"].contains(path), let topic, !topic.hasPrefix("^"), let group = arguments.value("-g") {
@@ -81,7 +83,8 @@ struct MissingRight {
     }
 
     func text(for user: String?, _ code: ErrorCode) -> String {
-        let resource = type == .cluster ? "the cluster" : "\(AccessCommand.word(type)) \(name?.printable ?? "")"
+        var resource = type == .cluster ? "the cluster" : "\(AccessCommand.word(type)) \(name?.printable ?? "")"
+        if type == .topic, name == nil, path.hasPrefix("group ") { resource = "a topic that the group uses" }
         let who = user?.printable ?? "this client"
         return "\(who) may not \(AccessCommand.word(operation)) \(resource) (\(code)); an administrator allows it by: "
             + "martlet acl add --allow \(user?.shellWord ?? "USER") \(options)"

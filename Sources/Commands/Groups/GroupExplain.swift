@@ -61,10 +61,11 @@ enum GroupExplain {
                 ("reason", .string(event.reason)),
             ])
         }
-        return .object([
-            ("group", .string(name)), ("type", .string(history.type)), ("state", .string(history.state)),
-            ("paused", .bool(history.isPaused)), ("idle", .bool(history.isIdle)), ("events", .array(events)),
-        ] + (history.type == "streams" ? [("problem", .optional(history.problem?.reason))] : []))
+        return .object(
+            [
+                ("group", .string(name)), ("type", .string(history.type)), ("state", .string(history.state)),
+                ("paused", .bool(history.isPaused)), ("idle", .bool(history.isIdle)), ("events", .array(events)),
+            ] + (history.type == "streams" ? [("problem", .optional(history.problem?.reason))] : []))
     }
 }
 

@@ -132,22 +132,24 @@ enum GroupListing {
     private static func membersDocument(_ group: DescribedGroup, _ history: GroupHistory) -> Json {
         let members = group.members.sorted { $0.id < $1.id }.map { member in
             let known = history.members[member.id]
-            return Json.object([
-                ("member", .string(member.id)), ("instance", .optional(member.instanceId)), ("host", .string(member.host)),
-                ("client", .string(member.clientId)), ("rack", .optional(member.rack)), ("classic", .bool(member.isClassic)),
-                ("epoch", member.epoch < 0 ? .null : .int(member.epoch)),
-                ("topics", .array(member.subscription.map(Json.string))), ("pattern", .optional(member.pattern)),
-                ("assigned", .array(member.assigned.map { .string("\($0)") })),
-                ("last_heard_seconds", known?.silence.map(seconds) ?? .null),
-                ("stale", known.map { .bool($0.isStale) } ?? .null),
-                ("target", member.target.map { .array($0.map { .string("\($0)") }) } ?? .null),
-            ] + GroupTasks.fields(member))
+            return Json.object(
+                [
+                    ("member", .string(member.id)), ("instance", .optional(member.instanceId)), ("host", .string(member.host)),
+                    ("client", .string(member.clientId)), ("rack", .optional(member.rack)), ("classic", .bool(member.isClassic)),
+                    ("epoch", member.epoch < 0 ? .null : .int(member.epoch)),
+                    ("topics", .array(member.subscription.map(Json.string))), ("pattern", .optional(member.pattern)),
+                    ("assigned", .array(member.assigned.map { .string("\($0)") })),
+                    ("last_heard_seconds", known?.silence.map(seconds) ?? .null),
+                    ("stale", known.map { .bool($0.isStale) } ?? .null),
+                    ("target", member.target.map { .array($0.map { .string("\($0)") }) } ?? .null),
+                ] + GroupTasks.fields(member))
         }
-        return .object([
-            ("group", .string(group.id)), ("type", .string(group.type)), ("state", .string(group.state)),
-            ("assignor", .string(group.assignor)), ("epoch", group.epoch < 0 ? .null : .int(group.epoch)),
-            ("members", .array(members)),
-        ] + GroupTasks.fields(group, history))
+        return .object(
+            [
+                ("group", .string(group.id)), ("type", .string(group.type)), ("state", .string(group.state)),
+                ("assignor", .string(group.assignor)), ("epoch", group.epoch < 0 ? .null : .int(group.epoch)),
+                ("members", .array(members)),
+            ] + GroupTasks.fields(group, history))
     }
 
     /// Returns a text such as `logs:0,1,2 users:0`.

@@ -9,7 +9,8 @@ enum GroupTasks {
     static func table(_ group: DescribedGroup, heard: (DescribedMember) -> String) -> TextTable {
         func text(_ tasks: [String]?) -> String { tasks?.isEmpty ?? true ? "-" : (tasks ?? []).joined(separator: ",") }
         var table = TextTable(
-            "GROUP", "MEMBER-ID", "INSTANCE-ID", "HOST", "CLIENT-ID", "PROCESS", "EPOCH", "LAST-HEARD", "ACTIVE", "STANDBY", "TARGET")
+            "GROUP", "MEMBER-ID", "INSTANCE-ID", "HOST", "CLIENT-ID", "PROCESS", "EPOCH", "LAST-HEARD", "ACTIVE", "STANDBY",
+            "TARGET")
         table.rows = group.members.sorted { $0.id < $1.id }.map { member in
             let (now, target) = (member.streams?.current, member.streams?.target.active)
             let process = member.streams?.process ?? ""
@@ -49,7 +50,8 @@ enum GroupTasks {
     /// Says why the application does not run; nil if it may.
     static func note(_ group: DescribedGroup, _ history: GroupHistory?) -> String? {
         if let problem = history?.problem {
-            return "group \(group.id.printable): \(problem.reason.printable)\ngroup \(group.id.printable): \(problem.remedy.printable)"
+            return
+                "group \(group.id.printable): \(problem.reason.printable)\ngroup \(group.id.printable): \(problem.remedy.printable)"
         }
         // Coordinators of Apache Kafka tell only the members.
         return group.state == "NotReady" ? "group \(group.id.printable): it is not ready; the logs of its members say why" : nil

@@ -23,7 +23,9 @@ package struct StickyAssignment {
         var taskCount: Int
         var hasState: Bool
 
-        package init(id: String, taskCount: Int, hasState: Bool) { (self.id, self.taskCount, self.hasState) = (id, taskCount, hasState) }
+        package init(id: String, taskCount: Int, hasState: Bool) {
+            (self.id, self.taskCount, self.hasState) = (id, taskCount, hasState)
+        }
 
         fileprivate var tasks: [TaskId] { (0..<Int32(clamping: taskCount)).map { TaskId(id, $0) } }
     }
@@ -114,7 +116,10 @@ package struct StickyAssignment {
             var missing = count
             while missing > 0 {
                 let former = formerActive[task].flatMap { has(processOf[$0], task) ? nil : $0 }
-                guard let member = [former, bestCopy(of: task)].compactMap(\.self).first(where: { targets[$0].count < totalQuota.share })
+                guard
+                    let member = [former, bestCopy(of: task)].compactMap(\.self).first(where: {
+                        targets[$0].count < totalQuota.share
+                    })
                 else { break }
                 give(task, .standby, to: member)
                 missing -= 1

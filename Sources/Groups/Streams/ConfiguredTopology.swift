@@ -51,7 +51,9 @@ struct ConfiguredTopology: Sendable {
         try countRepartitions(topology)
         do throws(StreamsStatus) {
             let missing = sources.filter { image.topic(named: $0) == nil }.sorted()
-            guard missing.isEmpty else { throw StreamsStatus(.missingSourceTopics, "Source topics \(missing.summary) are missing.") }
+            guard missing.isEmpty else {
+                throw StreamsStatus(.missingSourceTopics, "Source topics \(missing.summary) are missing.")
+            }
             for part in topology.subtopologies {
                 for group in part.copartitionGroups { try align(group, of: part) }
             }
@@ -107,7 +109,9 @@ struct ConfiguredTopology: Sendable {
             throw StreamsStatus(
                 .incorrectlyPartitionedTopics, "Following topics do not have the same number of partitions: [{\(counts)}]")
         }
-        guard let count = (deciding.isEmpty ? repartitions.map(\.name) : deciding).compactMap({ partitions[$0] }).max() else { return }
+        guard let count = (deciding.isEmpty ? repartitions.map(\.name) : deciding).compactMap({ partitions[$0] }).max() else {
+            return
+        }
         for topic in repartitions {
             guard topic.partitions == 0 || Int(topic.partitions) == count else {
                 throw StreamsStatus(

@@ -8,7 +8,8 @@ extension StreamsGroup {
     private static let recordOverhead = 1024
 
     /// Throws if the request is invalid for any group.
-    static func check(_ request: StreamsGroupHeartbeatRequest, _ client: GroupClient, _ settings: GroupSettings) throws(GroupError) {
+    static func check(_ request: StreamsGroupHeartbeatRequest, _ client: GroupClient, _ settings: GroupSettings) throws(GroupError)
+    {
         let topology = request.topology.map { Topology($0) }
         try topology?.checkNames()
         let texts: [(String?, String)] = [
@@ -20,7 +21,9 @@ extension StreamsGroup {
         }
         if let message = epochError(request) { throw GroupError(.invalidRequest, message) }
         let lists = [request.activeTasks, request.standbyTasks, request.warmupTasks].count { $0 != nil }
-        guard lists == 0 || lists == 3 else { throw GroupError(.invalidRequest, "If one task-type is non-null, all must be non-null.") }
+        guard lists == 0 || lists == 3 else {
+            throw GroupError(.invalidRequest, "If one task-type is non-null, all must be non-null.")
+        }
         guard topology == nil || request.memberEpoch == ConsumerGroupMember.joining else {
             throw GroupError(.invalidRequest, "Topology can only be provided when (re-)joining.")
         }
@@ -92,7 +95,9 @@ extension StreamsGroup {
     /// Returns a member that has joined before. Throws if its instance id belongs to another one.
     func knownMember(_ memberId: String, instance: String?) throws(GroupError) -> StreamsMember {
         if let instance {
-            guard let owner = staticMembers[instance] else { throw GroupError(.unknownMemberId, "Instance id \(instance) is unknown.") }
+            guard let owner = staticMembers[instance] else {
+                throw GroupError(.unknownMemberId, "Instance id \(instance) is unknown.")
+            }
             guard owner == memberId else { throw .fencedInstance(memberId, instance, by: owner) }
         }
         guard let member = members[memberId] else { throw .unknownMember(memberId, id) }
@@ -104,7 +109,8 @@ extension StreamsGroup {
     private static func checkEpoch(_ epoch: Int32, of member: StreamsMember, owned: Tasks?) throws(GroupError) {
         guard member.state != .unknown || owned?.isEmpty == true else {
             throw GroupError(
-                .fencedMemberEpoch, "The streams group member is in a unknown state. The member must abandon all its tasks and rejoin.")
+                .fencedMemberEpoch,
+                "The streams group member is in a unknown state. The member must abandon all its tasks and rejoin.")
         }
         if epoch == member.epoch { return }
         let ownsAssigned = owned?.allSatisfy { member.assigned[$0.key] == $0.value || member.assigned[$0.key] == .active } ?? false
@@ -121,7 +127,8 @@ extension StreamsGroup {
     ) throws(GroupError) -> (topology: Topology, configured: ConfiguredTopology) {
         let sent = request.topology.map { Topology($0) }
         guard let counting = topology ?? sent else {
-            throw GroupError(.fencedMemberEpoch, "The streams group has no topology. The member must abandon all its tasks and rejoin.")
+            throw GroupError(
+                .fencedMemberEpoch, "The streams group has no topology. The member must abandon all its tasks and rejoin.")
         }
         if let sent, sent.epoch >= counting.epoch {
             guard sent.epoch == counting.epoch, sent.sortedSubtopologies == counting.sortedSubtopologies else {

@@ -53,7 +53,7 @@ extension StreamsGroup {
                 GroupExplanation.Member(
                     id: member.id, silence: history.silence(of: member.id, context.moment),
                     sessionTimeout: context.settings.streams.sessionTimeout,
-                    isAwaited: !member.revoking.isEmpty || context.isPaused && !member.assigned.isEmpty)
+                    isAwaited: context.isPaused && !member.ownedTasks.isEmpty)
             })
         explanation.problem = problem(context.image)
         return explanation
@@ -63,7 +63,8 @@ extension StreamsGroup {
     /// them, too.
     private func problem(_ image: ClusterImage) -> GroupExplanation.Problem? {
         if let status = shutdownStatus {
-            return .init(reason: status.detail, remedy: "See the log of that member. Start the application when all members have gone.")
+            return .init(
+                reason: status.detail, remedy: "See the log of that member. Start the application when all members have gone.")
         }
         guard let status = topology.flatMap({ try? ConfiguredTopology($0, image) })?.problem else { return nil }
         switch status.code {

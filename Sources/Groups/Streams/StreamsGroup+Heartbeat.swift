@@ -18,7 +18,9 @@ extension StreamsGroup {
         var member = before
         member.update(by: request, client)
         let hasChanged = member.metadata != before.metadata || replaced == nil && members[member.id] == nil
-        if hasChanged { try StreamsGroup.checkSize(member.metadata.encodedSize(version: 0), of: "member", request, context.settings) }
+        if hasChanged {
+            try StreamsGroup.checkSize(member.metadata.encodedSize(version: 0), of: "member", request, context.settings)
+        }
         let (counting, configured) = try topology(after: request, context)
         if let owned { try StreamsGroup.checkTasks(owned, of: member, configured) }
         // No error is possible from here on.
@@ -34,16 +36,17 @@ extension StreamsGroup {
         let hasNewTasks = reconcile(member.id, owned: owned, context, &result)
         recordHeartbeat(member.id, context)
         let isNews = hasNewTasks || hasChanged || request.memberEpoch == ConsumerGroupMember.joining
-        if isNews, !isFirst, (member.metadata.userEndpoint ?? before.metadata.userEndpoint) != nil {
-            endpointEpoch = (endpointEpoch &+ 1) & .max
-        }
+        let changesEndpoints = isNews && (member.metadata.userEndpoint ?? before.metadata.userEndpoint) != nil
+        if changesEndpoints, !isFirst { endpointEpoch = (endpointEpoch &+ 1) & .max }
         let (problem, topics) = topicProblem(for: client, context)
         let statuses = statuses(of: member, delay: delay, problem: problem, version: client.version, context.settings.streams)
         // A member that reports other tasks than it should have may have lost the response with them.
         let sendsTasks =
-            hasNewTasks || request.memberEpoch == ConsumerGroupMember.joining || owned != nil && owned != members[member.id]?.assigned
-        return StreamsHeartbeatReply(
-            response: response(to: request, statuses, sendsTasks: sendsTasks, context.settings.streams), topicsToCreate: topics)
+            hasNewTasks || request.memberEpoch == ConsumerGroupMember.joining
+            || owned != nil && owned != members[member.id]?.assigned
+        var response = response(to: member.id, statuses, sendsTasks: sendsTasks, context.settings.streams)
+        if changesEndpoints || request.endpointInformationEpoch != endpointEpoch { response.partitionsByUserEndpoint = endpoints }
+        return StreamsHeartbeatReply(response: response, topicsToCreate: topics)
     }
 
     /// Handles a join. `member` has not the fields of the request yet.

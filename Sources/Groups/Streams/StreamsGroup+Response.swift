@@ -45,26 +45,27 @@ extension StreamsGroup {
     }
 
     func response(
-        to request: StreamsGroupHeartbeatRequest, _ statuses: [StreamsStatus], sendsTasks: Bool, _ settings: StreamsGroupSettings
+        to memberId: String, _ statuses: [StreamsStatus], sendsTasks: Bool, _ settings: StreamsGroupSettings
     ) -> StreamsGroupHeartbeatResponse {
         var response = Response()
-        response.memberId = request.memberId
-        response.memberEpoch = members[request.memberId]?.epoch ?? 0
+        response.memberId = memberId
+        response.memberEpoch = members[memberId]?.epoch ?? 0
         response.heartbeatIntervalMs = Int32(clamping: settings.heartbeatInterval.wholeMilliseconds)
         response.taskOffsetIntervalMs = Int32(clamping: settings.taskOffsetInterval.wholeMilliseconds)
         response.acceptableRecoveryLag = settings.acceptableRecoveryLag
-        response.status = statuses.map { status in .init { ($0.statusCode, $0.statusDetail) = (status.code.rawValue, status.detail) } }
-        if sendsTasks, let tasks = members[request.memberId]?.assigned {
+        response.status = statuses.map { status in
+            .init { ($0.statusCode, $0.statusDetail) = (status.code.rawValue, status.detail) }
+        }
+        if sendsTasks, let tasks = members[memberId]?.assigned {
             (response.activeTasks, response.standbyTasks) = (tasks.listed(.active), tasks.listed(.standby))
             response.warmupTasks = tasks.listed(.warmup)
         }
         response.endpointInformationEpoch = endpointEpoch
-        if request.endpointInformationEpoch != endpointEpoch { response.partitionsByUserEndpoint = endpoints }
         return response
     }
 
     /// The partitions behind the endpoint of each member that has one, for interactive queries.
-    private var endpoints: [Response.EndpointToPartitions] {
+    var endpoints: [StreamsGroupHeartbeatResponse.EndpointToPartitions] {
         var topics: [String: [String]] = [:]
         for part in topology?.subtopologies ?? [] { topics[part.subtopologyId] = part.readTopics }
         func partitions(_ tasks: Tasks, _ role: TaskRole) -> [Response.TopicPartition] {

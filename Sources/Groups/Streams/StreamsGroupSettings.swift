@@ -49,7 +49,9 @@ package struct StreamsGroupSettings: Hashable, Sendable {
     private mutating func read(_ text: (String) -> String?) {
         let limits = limits
         func number(_ name: String) -> Int? {
-            text(name).flatMap(wholeNumber).map { value in limits[name].map { min(max(value, $0.lowerBound), $0.upperBound) } ?? value }
+            text(name).flatMap(wholeNumber).map { value in
+                limits[name].map { min(max(value, $0.lowerBound), $0.upperBound) } ?? value
+            }
         }
         func duration(_ name: String) -> Duration? { number(name).map { .milliseconds($0) } }
         sessionTimeout = duration("session.timeout.ms") ?? sessionTimeout

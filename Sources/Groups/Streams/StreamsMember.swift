@@ -19,7 +19,7 @@ package struct StreamsMember: Sendable, Equatable {
     }
 
     package var id: String
-    package var metadata = StreamsGroupMemberMetadataValue()
+    package var metadata = StreamsGroupMemberMetadataValue { ($0.instanceId, $0.rackId) = (nil, nil) }
     package var epoch: Int32 = 0
     package var previousEpoch: Int32 = 0
     package var state = State.stable
@@ -55,7 +55,9 @@ package struct StreamsMember: Sendable, Equatable {
             metadata.userEndpoint = request.userEndpoint.map { sent in .init { ($0.host, $0.port) = (sent.host, sent.port) } }
         }
         if let tags = request.clientTags {
-            metadata.clientTags = tags.sorted { $0.key < $1.key }.map { sent in .init { ($0.key, $0.value) = (sent.key, sent.value) } }
+            metadata.clientTags = tags.sorted { $0.key < $1.key }.map { sent in
+                .init { ($0.key, $0.value) = (sent.key, sent.value) }
+            }
         }
     }
 

@@ -94,7 +94,9 @@ extension Topology.Subtopology {
         for group in copartitionGroups {
             guard group.sourceTopicRegex.isEmpty, group.sourceTopics.allSatisfy({ sourceTopics.indices.contains(Int($0)) }),
                 group.repartitionSourceTopics.allSatisfy({ repartitionSourceTopics.indices.contains(Int($0)) })
-            else { throw .invalidTopology("A copartition group of subtopology \(subtopologyId) names a topic that it does not read.") }
+            else {
+                throw .invalidTopology("A copartition group of subtopology \(subtopologyId) names a topic that it does not read.")
+            }
         }
     }
 }

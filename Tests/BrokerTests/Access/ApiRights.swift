@@ -75,7 +75,8 @@ struct ApiRights: Sendable {
         exchange = { peer, names, version in try peer.exchange(request(names), version: version) }
     }
 
-    static let all = open + records + topics + transactions + groups + shares + configurations + cluster + security + nodes
+    static let all =
+        open + records + topics + transactions + groups + shares + streams + configurations + cluster + security + nodes
 
     // MARK: Everybody
 

@@ -15,6 +15,8 @@ final class GroupTranscript {
     /// Names of members by their ids.
     private var names: [String: String] = [:]
     private var ids: [String: String] = [:]
+    /// The tasks that each member of a streams group was last told.
+    private var tasks: [String: Tasks] = [:]
     /// Requests without a response, by token.
     private var open: [UInt64: String] = [:]
 
@@ -120,6 +122,39 @@ final class GroupTranscript {
         }
     }
 
+    // MARK: Members of streams groups
+
+    /// A StreamsGroupHeartbeat of a program that counts words. With `reports` the member has done what the last response said.
+    func streamsHeartbeat(_ name: String, _ epoch: Int32, reports: Bool = false, process: String? = nil) {
+        let owned = reports ? tasks[name] ?? [:] : nil
+        var request = Heartbeat(name, epoch, owned: owned, topology: .counts)
+        request.processId = process ?? request.processId
+        step("\(name): StreamsGroupHeartbeat, member epoch \(epoch)" + (owned.map { ", owns \($0.text)" } ?? "")) {
+            if let told = (try? coordinator.send(request))?.response.tasks { tasks[name] = told }
+        }
+    }
+
+    func createTopic(_ name: String, _ count: Int32) {
+        step("the topic \(name) is created with \(count) partitions") { coordinator.createTopic(name, count) }
+    }
+
+    private func summary(of record: StreamsRecord) -> String? {
+        switch record {
+        case .group(let value?): return "StreamsGroupMetadata epoch \(value.epoch)"
+        case .topology(let value?): return "Topology with \(value.subtopologies.count) subtopologies"
+        case .target(let value?): return "TargetAssignmentMetadata epoch \(value.assignmentEpoch)"
+        case .member(let id, let value): return "MemberMetadata \(id): \(value?.processId ?? "deleted")"
+        case .memberTarget(let id, let value?):
+            return "TargetAssignmentMember \(id): \(Tasks(active: value.activeTasks, standby: value.standbyTasks, warmup: []).text)"
+        case .memberCurrent(let id, let value?):
+            let assigned = Tasks(active: value.activeTasks, standby: value.standbyTasks, warmup: [])
+            let revoking = Tasks(
+                active: value.activeTasksPendingRevocation, standby: value.standbyTasksPendingRevocation, warmup: [])
+            return "CurrentMemberAssignment \(id): epoch \(value.memberEpoch); assigned \(assigned.text); revoking \(revoking.text)"
+        default: return nil
+        }
+    }
+
     // MARK: Words
 
     private func name(_ id: String) -> String { names[id] ?? id }
@@ -145,6 +180,7 @@ final class GroupTranscript {
         case .member(let key, let value?):
             "MemberMetadata \(key.memberId): topics \(value.subscribedTopicNames.joined(separator: " "))"
         case .member(let key, nil): "MemberMetadata \(key.memberId): deleted"
+        case .streams(_, let record): summary(of: record)
         default: nil
         }
     }
@@ -166,6 +202,11 @@ final class GroupTranscript {
             guard response.errorCode == .none else { return "\(response.errorCode)" }
             let assignment = response.assignment.map { ", assignment \(list($0.topicPartitions.flatMap(\.partitions)))" } ?? ""
             return "member epoch \(response.memberEpoch)\(assignment)"
+        case let reply as StreamsHeartbeatReply:
+            guard reply.response.errorCode == .none else { return "\(reply.response.errorCode)" }
+            let parts = ["member epoch \(reply.response.memberEpoch)"] + (reply.response.tasks.map { ["tasks \($0.text)"] } ?? [])
+            let created = reply.topicsToCreate.map { "the broker creates \($0.name) with \($0.numPartitions) partitions" }
+            return (parts + reply.response.details + created).joined(separator: "; ")
         default: return "\(reply)"
         }
     }

@@ -37,7 +37,8 @@ struct GroupVerdict {
             return GroupVerdict(.bad, "<strong>The application cannot run.</strong> \(problem.reason)<br>\(problem.remedy)")
         }
         if report.group.state == "NotReady" {
-            return GroupVerdict(.bad, "<strong>The group is not ready.</strong> The logs of its members say which topics do not fit.")
+            return GroupVerdict(
+                .bad, "<strong>The group is not ready.</strong> The logs of its members say which topics do not fit.")
         }
         if report.isPaused {
             return GroupVerdict(

@@ -28,7 +28,9 @@ enum StreamsTables {
     private static func topology(_ group: DescribedGroup, _ query: Query) -> Table {
         var table = Table("Topology", [.text("Subtopology"), .text("Reads"), .text("Repartitions into"), .text("Changelogs")])
         table.empty = "The topology has no parts."
-        table.fill(group.subtopologies, query, page: "topology") { ["\($0.id)", links($0.reads), links($0.writes), links($0.changelogs)] }
+        table.fill(group.subtopologies, query, page: "topology") {
+            ["\($0.id)", links($0.reads), links($0.writes), links($0.changelogs)]
+        }
         return table
     }
 
@@ -38,6 +40,7 @@ enum StreamsTables {
     }
 
     private static func links(_ topics: [String]) -> Html {
-        topics.isEmpty ? "–" : topics.map { topic -> Html in "<a href=\"topic?name=\(query: topic)\">\(topic)</a>" }.joined(by: ", ")
+        topics.isEmpty
+            ? "–" : topics.map { topic -> Html in "<a href=\"topic?name=\(query: topic)\">\(topic)</a>" }.joined(by: ", ")
     }
 }

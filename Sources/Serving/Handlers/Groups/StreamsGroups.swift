@@ -69,9 +69,6 @@ enum StreamsGroupHeartbeatHandler {
 enum StreamsGroupDescribeHandler {
     private typealias Described = StreamsGroupDescribeResponse.DescribedGroup
 
-    /// The status of a description of the topology that no plug-in has stored.
-    private static let notStored: Int8 = 1
-
     static func handle(_ request: StreamsGroupDescribeRequest, _ call: Call) {
         let operations = request.includeAuthorizedOperations ? AuthorizedOperations.group : Int32.min
         let isServed = call.streamsError == nil
@@ -81,13 +78,11 @@ enum StreamsGroupDescribeHandler {
             let groupId = request.groupIds[index]
             guard isServed else { return add(Described(failing: groupId, .unsupportedVersion)) }
             call.askCoordinator(of: groupId) { core, token, _ in
-                core.describeStreamsGroup(groupId, token)
+                core.describeStreamsGroup(groupId, wantsTopologyDescription: request.includeTopologyDescription, token)
             } then: { outcome in
                 switch outcome {
                 case .success(var described):
-                    guard !described.errorCode.isError else { return add(described) }
-                    described.authorizedOperations = operations
-                    if request.includeTopologyDescription { described.topologyDescriptionStatus = notStored }
+                    if !described.errorCode.isError { described.authorizedOperations = operations }
                     add(described)
                 case .failure(let error): add(Described(failing: groupId, error.code))
                 }

@@ -1,0 +1,19 @@
+// The rights of requests for streams groups.
+
+import Access
+import WireProtocol
+
+extension ApiRights {
+    static let streams = [
+        ApiRights(needs: { [[.group(.read, $0), .topic(.describe, $0)]] }) { names in
+            StreamsGroupHeartbeatRequest {
+                ($0.groupId, $0.memberId, $0.memberEpoch) = (names.group, "nobody", 5)
+                $0.topology = .init { $0.subtopologies = [.init { $0.repartitionSinkTopics = [names.topic] }] }
+            }
+        },
+        ApiRights(needs: { [[.group(.describe, $0)]] }) { names in StreamsGroupDescribeRequest { $0.groupIds = [names.group] } },
+        ApiRights(needs: { [[.group(.read, $0)]] }) { names in
+            StreamsGroupTopologyDescriptionUpdateRequest { $0.groupId = names.group }
+        },
+    ]
+}
