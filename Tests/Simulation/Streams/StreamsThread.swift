@@ -22,13 +22,15 @@ final class StreamsThread {
     /// When it has last got a response, and the heartbeats without one since then.
     var heard: Instant
     var lostCount = 0
+    /// The last part of its address, which may change.
+    var address = 1
     var stalledUntil = Instant(nanoseconds: 0)
 
     init(_ id: String, process: String, instance: String?, hangs: Bool, _ now: Instant) {
         (self.id, self.process, self.instance, self.hangs, heard) = (id, process, instance, hangs, now)
     }
 
-    var client: GroupClient { GroupClient(id: id, host: "/127.0.0.1", version: 9, newMemberId: .zero) }
+    var client: GroupClient { GroupClient(id: id, host: "/10.0.0.\(address)", version: 9, newMemberId: .zero) }
 
     func heartbeat(epoch: Int32) -> StreamsGroupHeartbeatRequest {
         StreamsGroupHeartbeatRequest {
@@ -58,6 +60,7 @@ extension StreamsWorld {
 
     func beat(_ member: StreamsThread) {
         guard isAwake(member) else { return }
+        if chance(4) { member.address += 1 }
         let (request, client) = (member.heartbeat(epoch: member.epoch), member.client)
         let before = coordinator.core.streamsGroup(StreamsWorld.group)?.members[member.id]?.assigned ?? [:]
         let reply = decide { $0.streamsGroupHeartbeat(request, client, $1, $2) }
