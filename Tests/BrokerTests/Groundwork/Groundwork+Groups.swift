@@ -44,6 +44,7 @@ extension Groundwork {
         case .shareGroupHeartbeat, .shareGroupDescribe, .describeShareGroupOffsets, .alterShareGroupOffsets,
             .deleteShareGroupOffsets, .shareFetch:
             try beforeShares(exchange)
+        case .streamsGroupHeartbeat, .streamsGroupDescribe: try beforeStreams(exchange)
         default: try beforeQuestion(exchange)
         }
     }
@@ -269,7 +270,7 @@ extension Exchange {
         .consumerGroupHeartbeat,
         .describeGroups, .consumerGroupDescribe, .deleteGroups, .listGroups, .findCoordinator,
         .shareGroupHeartbeat, .shareGroupDescribe, .describeShareGroupOffsets, .alterShareGroupOffsets, .deleteShareGroupOffsets,
-        .shareFetch,
+        .shareFetch, .streamsGroupHeartbeat, .streamsGroupDescribe,
     ]
 
     /// Returns the groups in the exchange with their errors in the response.

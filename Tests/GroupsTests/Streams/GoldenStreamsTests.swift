@@ -45,6 +45,8 @@ import WireProtocol
             // The members of these groups were still there when the log ended.
             #expect(["half", "away2"].contains(group) || ours.count == theirs.count, "\(group)")
             #expect(ours.count >= theirs.count, "\(group)")
+            // The sessions of its last two members ended in the same moment, after a restart: either may be removed first.
+            if group == "alive" { ours = Array(ours.prefix { $0 != .memberCurrent("b", nil) }) }
             if let (one, other) = zip(ours, theirs).first(where: { $0 != $1 }) { Issue.record("\(group): \(contrast(one, other))") }
         }
     }
