@@ -19,6 +19,8 @@ from test_access import PASSWORDS, guarded  # noqa: F401
 from test_access import run as run_as
 
 QUICK = ["group.streams.initial.rebalance.delay.ms=0", "group.streams.assignment.interval.ms=0"]
+# Members stay for an hour, however slow a test is.
+LONG_SESSIONS = [f"group.streams.{key}.ms=3600000" for key in ("session.timeout", "max.session.timeout")]
 ALL_TASKS = {(name, partition) for name in "01" for partition in range(3)}
 
 
@@ -42,7 +44,7 @@ def page(broker, path):
 
 
 def test_people_see_why_a_group_is_not_ready_and_then_its_tasks(make_broker):
-    broker = make_broker(SETTING, *QUICK)
+    broker = make_broker(SETTING, *QUICK, *LONG_SESSIONS)
     martlet(broker.address, "group", "set", "counts", "streams.num.standby.replicas=1")
     one, other = (StreamsMember(broker.address, "counts", word_count("counts")) for _ in range(2))
     beat_until([one], lambda: one.statuses)
@@ -81,7 +83,7 @@ def test_people_see_why_a_group_is_not_ready_and_then_its_tasks(make_broker):
 
 
 def test_members_hear_why_topics_do_not_fit_or_cannot_be_created(make_broker):
-    broker = make_broker(*QUICK)
+    broker = make_broker(*QUICK, *LONG_SESSIONS)
     martlet(broker.address, "topic", "create", "words", "--partitions", "3")
     martlet(broker.address, "topic", "create", "names", "--partitions", "2")
     joining = StreamsMember(broker.address, "join", [subtopology("0", sources=["words", "names"])])
@@ -123,10 +125,10 @@ def test_a_member_needs_rights_for_its_topics_and_creates_them_in_its_own_name(g
 
 
 def test_groups_in_a_folder_of_kafka_are_as_kafka_describes_them(make_broker_on, tmp_path):
-    # Members stay for an hour, however slow the test is.
-    sessions = [f"group.streams.{key}.ms=3600000" for key in ("session.timeout", "max.session.timeout")]
-    broker = make_broker_on(recorded.unpack("data-streams", tmp_path), "node.id=1", "log.retention.ms=-1", *sessions)
+    broker = make_broker_on(recorded.unpack("data-streams", tmp_path), "node.id=1", "log.retention.ms=-1", *LONG_SESSIONS)
     expected = json.loads((recorded.FOLDER / "expected-admin-streams.json").read_text())["streamsGroups"]
+    # A member of this group has half a minute to revoke its tasks.
+    expected.sort(key=lambda group: group["groupId"] != "half")
 
     def names(assignment):
         return [f"{part['subtopologyId']}_{partition}" for part in assignment["activeTasks"] for partition in part["partitions"]]
@@ -207,8 +209,10 @@ def test_each_word_is_counted_once_through_kills_of_members_and_leaders(cluster,
         with_words_until(lambda: counted >= goal, "the words are not counted")
 
     def leader(topic):
-        found = until(lambda: producer.list_topics(topic, timeout=30).topics[topic].partitions[0].leader + 1)
-        return cluster.nodes[found - 2]
+        def find():
+            found = producer.list_topics(topic, timeout=60).topics[topic].partitions.get(0)
+            return found and found.leader > 0 and cluster.nodes[found.leader - 1]
+        return until(find)
 
     instances += [Instance(cluster, log) for _ in range(2)]
     until(lambda: any(instance.tasks["active"] for instance in instances))
