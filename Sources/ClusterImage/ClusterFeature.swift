@@ -23,6 +23,7 @@ package enum ClusterFeature: Int, CaseIterable, Sendable {
     case groupSettings
     case delaysAndIds
     case objectStorage
+    case streamsGroups
 
     /// The name of the level in registrations.
     package static let levelName = "martlet.version"
@@ -35,7 +36,7 @@ package enum ClusterFeature: Int, CaseIterable, Sendable {
         case .topicSettings: 0
         case .transactions, .shareGroups, .groupSettings: 1
         case .delaysAndIds: 2
-        case .objectStorage: 3
+        case .objectStorage, .streamsGroups: 3
         }
     }
 
@@ -54,6 +55,7 @@ package enum ClusterFeature: Int, CaseIterable, Sendable {
         case .groupSettings: "the settings of groups that only Martlet has"
         case .delaysAndIds: "delayed records and martlet.dedup.window.ms"
         case .objectStorage: "topics in object storage"
+        case .streamsGroups: "streams groups"
         }
     }
 }

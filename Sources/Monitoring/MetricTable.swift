@@ -16,7 +16,7 @@ import WireProtocol
 
 package enum MetricTable {
     private static let all = [
-        traffic, requests, logs, folders, replication, cluster, groups, shares, delays, bucket, amqp, process,
+        traffic, requests, logs, folders, replication, cluster, groups, streams, shares, delays, bucket, amqp, process,
     ]
     .flatMap(\.self)
 
