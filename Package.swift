@@ -22,11 +22,12 @@ let rooms: [String: [String]] = [
     "Records": ["Bytes", "CZlib", "CLZ4", "CZstd", "CSnappy"],
     "Log": ["Records", "Environment"],
     "Raft": ["Basics"],
+    "Balance": ["Basics"],
     "Access": ["WireProtocol"],
     "ClusterImage": ["Access", "Configuration"],
     "Authorization": ["ClusterImage", "Environment"],
     "Quotas": ["ClusterImage"],
-    "Controller": ["ClusterImage"],
+    "Controller": ["ClusterImage", "Balance"],
     "Replication": ["Log"],
     "Coordination": ["Records"],
     "Patterns": ["CRe2", "CPcre2"],
@@ -38,7 +39,7 @@ let rooms: [String: [String]] = [
     "Telemetry": ["ClusterImage", "Records", "Patterns", "Environment"],
     "Reactor": ["Environment", "CLinux", "CRevision"],
     "Http": ["Reactor", "CLinux", "CEvent"],
-    "Client": ["Access", "Channel", "Records"],
+    "Client": ["Access", "Balance", "Channel", "Records"],
     "MartletClient": ["Client", "Reactor", "Security"],
     "Peers": ["Channel", "ClusterImage"],
     "Metadata": ["Authorization", "Controller", "Quotas", "Raft", "Peers", "Log", "Security"],
@@ -72,7 +73,7 @@ func dependencies(_ names: [String]) -> [Target.Dependency] {
 let quickRooms: Set<String> = [
     "Access", "Admin", "Administration", "Amqp", "Authorization", "Broker", "Client", "ClusterImage", "Commands", "Configuration",
     "Console", "Controller", "Coordination", "Coordinators", "Delays", "Groups", "Http", "MartletClient", "Metadata", "Monitoring",
-    "Peers", "Quotas", "Raft", "Shares", "Telemetry", "Transactions", "Web", "martlet",
+    "Balance", "Peers", "Quotas", "Raft", "Shares", "Telemetry", "Transactions", "Web", "martlet",
 ]
 let isQuick = Context.environment["MARTLET_QUICK"] != nil
 
@@ -186,6 +187,7 @@ let testTargets: [Target] = [
     tests("AccessTests", ["Access"]),
     tests("AdminTests", ["Admin"]),
     tests("AmqpTests", ["Amqp"]),
+    tests("BalanceTests", ["Balance"]),
     tests("BasicsTests", ["Basics"]),
     tests("BrokerTests", ["Broker", "Reactor", "RecordedData", "TestKit"]),
     tests("BytesTests", ["Bytes"]),

@@ -1,6 +1,7 @@
 // ListConfigResources (KIP-1142): all resources that can have a configuration. Version 0 lists only client metrics
 // subscriptions (KIP-714).
 
+import Balance
 import Basics
 import ClusterImage
 import Replicas
@@ -35,7 +36,7 @@ enum ListConfigResourcesHandler {
         case .topic: image.topicIds.keys.sorted()
         case .broker, .brokerLogger: image.brokers.keys.sorted().map(\.description)
         case .group, .clientMetrics:
-            image.configurations.keys.filter { $0.kind == kind && !DefinitionShard.isOne($0.name) }.map(\.name).sorted()
+            image.configurations.keys.filter { $0.kind == kind && !DefinitionShard.isOne($0.name) && $0.name != BalanceLedger.group }.map(\.name).sorted()
         }
     }
 }

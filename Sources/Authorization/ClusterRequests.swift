@@ -132,7 +132,7 @@ extension ConfigurationResource {
 extension DescribeConfigsRequest: GuardedRequest {
     private static func need(_ type: Int8, _ name: String) -> (AccessOperation, Resource) {
         switch type {
-        case metricsType, clientMetricsType, connectionsType, eventsType, rejectionsType: (.describe, .cluster)
+        case metricsType, clientMetricsType, connectionsType, eventsType, rejectionsType, balanceType: (.describe, .cluster)
         case delayedType where name.isEmpty: (.describe, .cluster)
         case searchType, delayedType: (.read, Resource(.topic, name))
         case groupHistoryType, shareRecordsType: (.describe, Resource(.group, name))

@@ -129,6 +129,7 @@ extension Broker {
                     self.reportCordonedFolders(image)
                     self.networks.apply(image)
                     self.withState { $0.survey }?.value.apply(image)
+                    self.updateBalance(image)
                     lifecycle?.value.imageVisible(image)
                     membership?.value.updateVoterSet()
                 }

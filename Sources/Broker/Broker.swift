@@ -31,6 +31,7 @@ package final class Broker: Sendable {
         var lifecycle: Confined<NodeLifecycle>?
         var membership: Confined<QuorumMembership>?
         var survey: Confined<ReleaseSurvey>?
+        var loadReporter: Confined<LoadReporter>?
         var start = Start.running()
         var hasHalted = false
     }

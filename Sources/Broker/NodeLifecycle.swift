@@ -88,6 +88,8 @@ final class NodeLifecycle {
     var cordonedDirectories: [Uuid]?
     /// Returns how many replicas this node has files for; nil if that is not known.
     var replicaLimit: () -> Int? = { nil }
+    /// For the next heartbeat alone.
+    private var load: BalanceLoads.Load?
     private var lastRegistrationError: String?
 
     init(
@@ -246,6 +248,13 @@ final class NodeLifecycle {
         if case .inFlight = registration.heartbeat { setHeartbeat(.inFlight(isNextDue: true)) } else { sendHeartbeat() }
     }
 
+    /// Sends the load of this broker with a heartbeat, if the broker serves.
+    func report(_ load: BalanceLoads.Load) {
+        guard case .registered(let registration) = state, !registration.isFenced else { return }
+        self.load = load
+        sendHeartbeatNow()
+    }
+
     private func setHeartbeat(_ heartbeat: HeartbeatState) {
         guard case .registered(var registration) = state else { return }
         registration.heartbeat = heartbeat
@@ -258,7 +267,8 @@ final class NodeLifecycle {
         setHeartbeat(.inFlight(isNextDue: false))
         let interval = Duration.milliseconds(node.int("broker.heartbeat.interval.ms"))
         let sent = loop.now
-        let request = heartbeat(registration.epoch, wantsShutdown: false)
+        var request = heartbeat(registration.epoch, wantsShutdown: false)
+        request.load = load.take()
         controllerClient.send(request, deadline: sent + sessionTimeout) { result in
             guard case .registered(let registration) = self.state, case .inFlight(let isNextDue) = registration.heartbeat else {
                 return

@@ -22,11 +22,12 @@ package enum ClusterFeature: Int, CaseIterable, Sendable {
     case topicSettings
     case groupSettings
     case delaysAndIds
+    case balance
 
     /// The name of the level in registrations.
     package static let levelName = "martlet.version"
     /// The level of this release.
-    package static let latestLevel: Int16 = 2
+    package static let latestLevel: Int16 = 3
 
     /// The first level of `martlet.version` with the feature; 0 for one that all releases have.
     var level: Int16 {
@@ -34,14 +35,15 @@ package enum ClusterFeature: Int, CaseIterable, Sendable {
         case .topicSettings: 0
         case .transactions, .shareGroups, .groupSettings: 1
         case .delaysAndIds: 2
+        case .balance: 3
         }
     }
 
-    /// Whether a broker of Apache Kafka would take records without obeying the feature.
-    var isIgnoredByKafka: Bool { self == .delaysAndIds }
+    /// Whether a broker of Apache Kafka would go on without obeying the feature.
+    var isIgnoredByKafka: Bool { self == .delaysAndIds || self == .balance }
 
     /// Whether voters that run Apache Kafka forget what the feature stores in the metadata.
-    var isForgottenByKafka: Bool { self == .topicSettings || self == .groupSettings }
+    var isForgottenByKafka: Bool { self == .topicSettings || self == .groupSettings || self == .balance }
 
     /// For people.
     package var name: String {
@@ -51,6 +53,7 @@ package enum ClusterFeature: Int, CaseIterable, Sendable {
         case .topicSettings: "the topic setting durability"
         case .groupSettings: "the settings of groups that only Martlet has"
         case .delaysAndIds: "delayed records and martlet.dedup.window.ms"
+        case .balance: "martlet.balance"
         }
     }
 }
@@ -81,7 +84,7 @@ package struct FeatureGap: Sendable, Equatable {
             parts.append("\(nodes(forgetful)) of Apache Kafka \(forgetful.count == 1 ? "votes" : "vote") no more")
         }
         if !foreign.isEmpty {
-            parts.append("\(nodes(foreign)) of Apache Kafka, where no record waits, \(foreign.count == 1 ? "is" : "are") replaced")
+            parts.append("\(nodes(foreign)) of Apache Kafka \(foreign.count == 1 ? "is" : "are") replaced")
         }
         if !unknown.isEmpty { parts.append("\(nodes(unknown)) \(unknown.count == 1 ? "responds" : "respond")") }
         return parts.joined(separator: ", and ")

@@ -85,6 +85,16 @@ let tuningKeys = """
     martlet.pool.threads | int | 4 | 1..64 | r | works | Threads for blocking work.
     martlet.oauthbearer.accept.unsigned | bool | false | | r | works | For tests alone: also accepts tokens without a signature, which anybody can write.
     martlet.admin.listener | string | http://127.0.0.1:9644 | | r | works | The address for metrics and health by HTTP, http://HOST:PORT; without a value there is none.
+    martlet.balance | string | off | off,suggest,on | c | works | Whether the active controller plans moves that even out the brokers (suggest), and carries them out (on).
+    martlet.balance.bytes.per.second | long | 33554432 | 1024.. | c | works | How fast a broker copies the replicas that the balance gives it, beside what producers write to them meanwhile.
+    martlet.balance.capacity.bytes | long | -1 | -1.. | c | works | The room that the balance sees on a broker; -1 is the size of its disks.
+    martlet.balance.drain | string | none | none,leaders,replicas | b | works | What the balance keeps away from a broker.
+    martlet.balance.excluded.topics | list | "" | | c | works | Topics that the balance moves only away from lost and drained brokers.
+    martlet.balance.interval.ms | long | 30000 | 100..3600000 | c | works | How often brokers report their load, and the balance plans.
+    martlet.balance.moves.max | int | 4 | 1..1000 | c | works | Replicas that the balance copies at the same time, and leaders that it moves in a second.
+    martlet.balance.replace.after.ms | long | 1800000 | -1..31536000000 | c | works | For how long a broker may be down before the balance gives its replicas to others; -1 is for ever.
+    martlet.balance.stay.ms | long | 86400000 | 0..31536000000 | c | works | For how long the balance does not move again what it has moved, while the brokers stay the same.
+    martlet.balance.tolerance.percent | int | 10 | 1..100 | c | works | By how many percent of the average the use of two disks may differ; the load of leaders may differ twice as much.
     martlet.delay.max.ms | long | 31622400000 | 0..315360000000 | r | works | The longest time that a record may ask to wait. Each day on which records are due has a topic.
     martlet.delay.topic.min.isr | int | 2 | 1.. | r | works | The setting min.insync.replicas of new topics for delayed records.
     martlet.delay.topic.num.partitions | int | 4 | 1..1000 | r | works | The partitions of new topics for delayed records.

@@ -1,6 +1,7 @@
 // Changes and descriptions of dynamic configurations: which keys exist, which values they accept, and which layer a value comes
 // from.
 
+import Balance
 import Basics
 package import ClusterImage
 package import Configuration
@@ -215,6 +216,8 @@ extension Controller {
             throw ApiError(.invalidRequest, "Default group resources are not allowed.")
         case .group where DefinitionShard.isOne(resource.name):
             throw ApiError(.invalidRequest, "\(resource.name) has definitions of AMQP. Change them with martlet amqp.")
+        case .group where resource.name == BalanceLedger.group:
+            throw ApiError(.invalidRequest, "\(resource.name) has the moves of the balance. martlet.balance=off removes them.")
         case .clientMetrics where resource.name.isEmpty:
             throw ApiError(.invalidRequest, "Subscription name can't be empty")
         default: break
@@ -291,6 +294,7 @@ extension Controller {
                     "Cannot update these configs at default cluster level, broker id must be specified: [\(key)]")
             }
             if key == "cordoned.log.dirs" { try checkCordoned(name, value) }
+            try checkBalanceSetting(key, value, of: name)
         case .group:
             try check(key, value, in: .group, as: "group")
             if key == QueueConfiguration.singleActiveKey, isTrue(value) { try checkKnowQueues(image.brokers.keys, .invalidConfig) }

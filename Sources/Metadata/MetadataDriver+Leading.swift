@@ -67,6 +67,7 @@ extension MetadataDriver {
     func stopLeading() {
         logger.info("metadata", "no longer leads the quorum", [("epoch", "\(epoch)")])
         isActive = false
+        updateBalance()
         if let sessionTimer { loop.cancel(sessionTimer) }
         sessionTimer = nil
         let completions = waiting.compactMap(\.completion)

@@ -109,6 +109,7 @@ package final class MetadataDriver {
     var controller: Controller
     package var quorum: Quorum
     var sessions: BrokerSessions
+    var balancer: Balancer?
     /// Partitions that clients create and delete, as this controller has counted them.
     var partitionQuota: ClientQuota<TokenBucket>
     var waiting: [Waiting] = []
@@ -377,6 +378,7 @@ package final class MetadataDriver {
     /// Stops the timers for no-op records, sessions and snapshots.
     package func stopBackground() {
         isClosed = true
+        updateBalance()
         snapshots.close()
         if let timer { loop.cancel(timer) }
         if let sessionTimer { loop.cancel(sessionTimer) }

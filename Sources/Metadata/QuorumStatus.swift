@@ -25,6 +25,8 @@ package struct QuorumStatus: Sendable {
     package var traffic: ChannelTraffic
     /// The time since each other voter has fetched from this node; empty unless it leads the quorum.
     package var voterSilence: [(voter: NodeId, time: Duration)] = []
+    /// Nil unless this node runs the balance.
+    package var balance: BalanceStatus?
 
     /// Whether the node leads the quorum, or gets the metadata from its leader.
     package var isCurrent: Bool { role == .leader || role == .follower }
@@ -41,6 +43,7 @@ extension MetadataDriver {
             let voters = quorum.followers.filter { quorum.voters.contains($0.key) }.sorted { $0.key.id < $1.key.id }
             status.voterSilence = voters.map { ($0.key.id, loop.now - $0.lastFetch) }
         }
+        status.balance = balancer?.status
         let isApplied = visibleEnd >= publishedImage.endOffset
         if !(status.isCurrent && isApplied), lastAppend != .none {
             let age = environment.clock.wallClock.milliseconds - lastAppend.milliseconds

@@ -15,7 +15,7 @@ import Synchronization
 import WireProtocol
 
 package enum MetricTable {
-    private static let all = [traffic, requests, logs, folders, replication, cluster, groups, shares, delays, amqp, process]
+    private static let all = [traffic, requests, logs, folders, replication, cluster, balance, groups, shares, delays, amqp, process]
         .flatMap(\.self)
 
     /// Returns all metrics of `sample`, sorted by name. One without values is left out.

@@ -40,6 +40,7 @@ package struct ReplicationQuotas: Sendable {
     package let leader: ReplicationQuota
     let follower: ReplicationQuota
     let moves: ReplicationQuota
+    package let balance = CopyThrottle()
 
     init(_ node: NodeConfiguration) {
         leader = ReplicationQuota("leader.replication.throttled.rate", prefix: "replication", node)

@@ -13,7 +13,7 @@ let worldKinds: [(name: String, run: (UInt64) -> ProduceAndFetch.SimulationOutco
     ("transactions", ClusterWorld.runWithTransactions), ("controller", ControllerWorld.run),
     ("shares", ShareWorld.run), ("share-states", ShareStates.run), ("share-groups", ShareGroupWorld.run),
     ("share-outage", ShareOutage.run), ("deaths", DeathWorld.run), ("queues", QueueWorld.run), ("amqp", AmqpWorld.run),
-    ("delays", DelayWorld.run),
+    ("delays", DelayWorld.run), ("balance", BalanceWorld.run),
 ]
 var seeds: UInt64 = 100
 var from: UInt64 = 1

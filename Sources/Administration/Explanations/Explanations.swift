@@ -25,6 +25,7 @@ struct Explanations {
         (DescribeConfigsRequest.eventsType, byName(EventExplanation.explain)),
         (DescribeConfigsRequest.rejectionsType, byName(RejectionExplanation.explain)),
         (DescribeConfigsRequest.amqpType, byName(AmqpManagement.explain)),
+        (DescribeConfigsRequest.balanceType, byName(BalanceExplanation.explain)),
         (DescribeConfigsRequest.searchType, SearchExplanation.explain),
         (DescribeConfigsRequest.delayedType, DelayExplanation.explain),
     ]

@@ -27,6 +27,8 @@ package enum ConfigResource: Hashable, Sendable {
     case subscription(String)
     /// A request of the management API of AMQP, by its method and target.
     case amqp(String)
+    /// The plan of the balance, from a Martlet broker.
+    case balance(NodeId)
 
     var type: Int8 {
         switch self {
@@ -41,6 +43,7 @@ package enum ConfigResource: Hashable, Sendable {
         case .rejections: DescribeConfigsRequest.rejectionsType
         case .subscription: 16
         case .amqp: DescribeConfigsRequest.amqpType
+        case .balance: DescribeConfigsRequest.balanceType
         }
     }
 
@@ -51,6 +54,7 @@ package enum ConfigResource: Hashable, Sendable {
             name
         case .broker(let id): id.map { "\($0)" } ?? ""
         case .metrics(let id), .connections(let id), .events(let id), .rejections(let id): "\(id)"
+        case .balance: ""
         }
     }
 
@@ -65,6 +69,7 @@ package enum ConfigResource: Hashable, Sendable {
             "broker \(id)"
         case .subscription(let name): "subscription '\(name)'"
         case .amqp: "the definitions of AMQP"
+        case .balance: "the balance of the cluster"
         }
     }
 
@@ -72,7 +77,7 @@ package enum ConfigResource: Hashable, Sendable {
     var destination: Destination {
         switch self {
         case .broker(let id?), .metrics(let id), .shareRecords(_, let id), .clientMetrics(_, let id), .connections(let id),
-            .events(let id), .rejections(let id):
+            .events(let id), .rejections(let id), .balance(let id):
             .node(id)
         case .topic, .group, .broker, .subscription, .amqp: .any
         }

@@ -47,6 +47,9 @@ private struct MetricCheck: Sendable {
             text: "does not offer {feature} until {until}",
             remedy: "end the upgrade, or the move from Apache Kafka: martlet cluster nodes, martlet cluster quorum"),
         MetricCheck(
+            metric: "martlet_balance_impossible_moves", severity: .warning, kind: "impossible-moves", subject: "the balance",
+            text: "cannot make {value} move{s} away from lost or drained brokers", remedy: "`martlet cluster balance` says why"),
+        MetricCheck(
             metric: "martlet_delayed_lateness_seconds", severity: .warning, kind: "late-records",
             text: "has delayed records that are due for {time}",
             remedy: "their topic has no leader, too few replicas in sync, or is a full queue: the log of the broker names it",

@@ -3,6 +3,7 @@
 // A drained broker stays drained: it becomes the last replica of partitions whose first replica it was, so that no preferred
 // election gives it the leadership back.
 
+import Balance
 import Basics
 import Client
 import Reactor
@@ -14,9 +15,13 @@ enum ClusterDrain {
         arguments: "NODE",
         details: """
             Prints the plan; --execute applies it. The broker becomes the last replica of each partition that it leads, so
-            that no preferred election makes it the leader again. cluster reassign can change that later.
+            that no preferred election makes it the leader again. cluster reassign can change that later. Unless
+            martlet.balance is off, the balance gives the broker nothing back until --cancel.
             """,
-        options: [OptionSpec("--replicas", "Move the replicas of the broker, too.")] + PlannedMoves.options,
+        options: [
+            OptionSpec("--replicas", "Move the replicas of the broker, too."),
+            OptionSpec("--cancel", "Let the balance give the broker leaders and replicas again."),
+        ] + PlannedMoves.options,
         examples: [
             ("martlet cluster drain 3", "print the plan"),
             ("martlet cluster drain 3 --execute", "move the leadership before a long stop"),
@@ -45,16 +50,39 @@ enum ClusterDrain {
         let session = try Session(arguments)
         let state = try ClusterState(session)
         try state.requireBroker(broker)
+        guard !arguments.has("--cancel") else { return try cancelDrain(broker, session, arguments) }
         var plan = try state.plan(session)
         arguments.has("--replicas") ? plan.moveReplicas(from: broker) : plan.moveLeaders(from: broker)
         let moves = PlannedMoves(plan: plan)
         guard try moves.show(session, arguments) else { return 0 }
+        try keepDrained(broker, of: arguments.has("--replicas") ? .replicas : .leaders, session)
         guard try moves.execute(session, arguments) else { return 0 }
         guard try moves.elect(session) else { throw Failure("broker \(broker) still leads some partitions") }
         guard plan.stuck.isEmpty else {
             throw Failure("broker \(broker) keeps \(plan.stuck.count) partitions that no other broker can take")
         }
         session.printDiagnostic("broker \(broker) is drained")
+        return 0
+    }
+
+    /// The broker's setting for what the balance keeps away from it.
+    private static let drainKey = "martlet.balance.drain"
+
+    /// Tells the balance, unless it is off, so that it does not undo the moves.
+    private static func keepDrained(_ broker: NodeId, of drain: BalanceBroker.Drain, _ session: Session) throws {
+        let report: Result<BalanceReport?, ClientError> = session.result { $0.describeBalance(completion: $1) }
+        guard let mode = (try? report.get())?.mode, mode != .off else { return }
+        try alter(broker, ConfigChange(drainKey, .set, drain.rawValue), by: .any, session)
+        session.printDiagnostic("the balance keeps \(drain.rawValue) away from broker \(broker) from now on; --cancel reverts this")
+    }
+
+    private static func cancelDrain(_ broker: NodeId, _ session: Session, _ arguments: Arguments) throws -> Int32 {
+        guard !arguments.has("--dry-run") else {
+            session.printDiagnostic("the balance would use broker \(broker) again; nothing was changed")
+            return 0
+        }
+        try alter(broker, ConfigChange(drainKey, .delete, nil), by: .any, session)
+        session.printDiagnostic("broker \(broker) is no longer drained; it gets leaders and replicas if martlet.balance is on")
         return 0
     }
 
@@ -85,8 +113,8 @@ enum ClusterDrain {
         guard try moveRemainingReplicas(broker, session, arguments) else { return 0 }
         // The node may have joined the voters again by itself.
         try removeVoter(broker, session)
-        // Another broker may get the same id later, and must not be cordoned.
-        try? alter(broker, ConfigChange(cordonKey, .delete, nil), by: .any, session)
+        // Another broker may get the same id later, and must be neither cordoned nor drained.
+        for key in [cordonKey, drainKey] { try? alter(broker, ConfigChange(key, .delete, nil), by: .any, session) }
         let _: Bool = try session.admin { admin, done in admin.unregister(broker) { result in done(result.map { true }) } }
         session.printDiagnostic("broker \(broker) was removed from the cluster")
         return 0

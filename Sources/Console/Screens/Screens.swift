@@ -16,7 +16,7 @@ enum Screens {
         "exchanges": ExchangePages.list, "exchange": ExchangePages.show, "exchange-publish": PublishPage.show,
         "exchange-bind": BindingForms.bind, "amqp-connections": AmqpClientPages.connections,
         "amqp-channels": AmqpClientPages.channels,
-        "brokers": BrokerPages.list, "broker": BrokerPages.show,
+        "brokers": BrokerPages.list, "broker": BrokerPages.show, "balance": BalancePage.show,
         "events": EventPages.show, "clients": ConnectionPages.list, "client-metrics": ClientMetricsPages.list,
         "client": ClientMetricsPages.show,
         "transactions": TransactionPages.list, "transaction": TransactionPages.show,

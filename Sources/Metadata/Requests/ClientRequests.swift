@@ -19,7 +19,8 @@ package enum ClientRequests {
         CreateDelegationTokenRequest.self, RenewDelegationTokenRequest.self, ExpireDelegationTokenRequest.self,
     ]
 
-    static let byKey = Dictionary(uniqueKeysWithValues: all.map { ($0.apiKey, $0) })
+    /// What an envelope may carry. DescribeConfigs comes in one only for the report of the balance.
+    static let byKey = Dictionary(uniqueKeysWithValues: (all + [DescribeConfigsRequest.self]).map { ($0.apiKey, $0) })
 }
 
 extension MetadataDriver {

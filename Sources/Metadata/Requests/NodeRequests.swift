@@ -64,6 +64,7 @@ extension BrokerHeartbeatRequest: ControllerRequest {
             if wantShutDown, !decision.reply.shouldShutDown, !decision.records.isEmpty {
                 driver.sessions.recordControlledShutdown(id, at: driver.nextOffset + Int64(decision.records.count - 1), now: now)
             }
+            if let load { driver.recordLoad(load, of: id) }
             if driver.sessionTimer == nil { driver.scheduleSessionExpiry() }
         }
         func respond(_ result: Result<Response, MetadataFailure>) {

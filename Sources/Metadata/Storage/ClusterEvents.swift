@@ -1,6 +1,7 @@
 // What has changed in the cluster lately, for people: the newest records of the metadata log, in words. Events are read from the
 // log and stored nowhere else. They go back as far as the log does, but by at most `ClusterEventReader.bytesMax`.
 
+import Balance
 package import Basics
 import Bytes
 package import ClusterImage
@@ -171,6 +172,7 @@ extension ClusterEvent {
             switch record {
             // Clients of AMQP change these with each connection.
             case .config(let record) where DefinitionShard.isOne(record.resourceName): return nil
+            case .config(let record) where record.resourceName == BalanceLedger.group: return nil
             case .config(let record):
                 let kind = ConfigurationResource.Kind(rawValue: record.resourceType)
                 let owner = record.resourceName.isEmpty ? "all brokers" : "\(kind?.title ?? "resource") \(record.resourceName)"

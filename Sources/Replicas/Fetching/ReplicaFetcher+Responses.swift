@@ -40,6 +40,11 @@ extension ReplicaFetcher {
             return backOff(id, entry.epoch)
         }
         followed[id]?.leaderHighWatermark = Offset(data.highWatermark)
+        if copies != nil {
+            let growth = entry.leaderHighWatermark.map { data.highWatermark &- $0.rawValue } ?? 0
+            let bytes = copies?[id, default: CopyProgress()].count(batches, growth: growth) ?? 0
+            service.quotas.balance.record(bytes, rate: copyRate, at: loop.now)
+        }
         if entry.isThrottled {
             service.quotas.follower.record(batches.reduce(0) { $0 + $1.header.byteCount }, at: loop.now)
         }

@@ -4,10 +4,12 @@
 // After an error, and during a truncation, a partition waits while the others continue. A fetch session (KIP-227) names the
 // partitions once, and later only changes. `ReplicaFetcher+Responses` handles the responses. Owner: its loop.
 
+import Balance
 import Basics
 import Channel
 import ClusterImage
 import Configuration
+import Controller
 import Environment
 import Log
 import Metadata
@@ -35,11 +37,18 @@ final class ReplicaFetcher {
     let service: ReplicaService
     let settings: FetcherSettings
     var followed: [TopicIdPartition: FollowedPartition] = [:]
+    /// Nil unless this fetcher is for the copies of the balance.
+    var copies: [TopicIdPartition: CopyProgress]?
     private(set) var channel: Channel?
     private var backoff = Backoff()
     private var timer: TimerToken?
     private var isRoundInProgress = false
     private var isClosed = false
+    /// The number of fetches that were sent, and whether the last one is in flight.
+    private var fetchCount = 0
+    private var isAwaitingResponse = false
+    /// This fetcher closes its channel to end a fetch.
+    private var isInterrupting = false
     /// The session with the leader, and the position of each partition that the leader knows.
     private var sessionId: Int32 = 0
     private var sessionEpoch: Int32 = 0
@@ -49,7 +58,8 @@ final class ReplicaFetcher {
     /// A log start offset has changed, and the checkpoint does not have it yet.
     var hasUnrecordedStarts = false
 
-    init(from leader: NodeId, loop: any EventLoop, service: ReplicaService) {
+    init(from leader: NodeId, loop: any EventLoop, service: ReplicaService, isForBalance: Bool) {
+        copies = isForBalance ? [:] : nil
         self.leader = leader
         self.loop = loop
         self.service = service
@@ -66,7 +76,10 @@ final class ReplicaFetcher {
         startRound()
     }
 
-    func remove(_ id: TopicIdPartition) { followed[id] = nil }
+    func remove(_ id: TopicIdPartition) {
+        followed[id] = nil
+        copies?[id] = nil
+    }
 
     func close() {
         isClosed = true
@@ -88,6 +101,20 @@ final class ReplicaFetcher {
         followed[id]?.retryAt = loop.now + (endsSoon ? min(ReplicaFetcher.newLeaderDelay, settings.backoff) : settings.backoff)
     }
 
+    /// Ends the fetch in flight, unless it ends soon by itself. The leader may have parked it, and a partition that is new here would
+    /// wait for the next one, and its producers with it.
+    func interruptParkedFetch() {
+        let count = fetchCount
+        guard isAwaitingResponse else { return }
+        _ = loop.schedule(at: loop.now + ReplicaFetcher.interruptionDelay) { [weak self] in
+            guard let self, !self.isClosed, self.isAwaitingResponse, self.fetchCount == count, !self.isInterrupting else { return }
+            self.isInterrupting = true
+            self.channel?.close()
+        }
+    }
+
+    private static let interruptionDelay: Duration = .milliseconds(20)
+
     // MARK: Rounds
 
     /// Begins the next round of fetches, if none is in progress.
@@ -104,6 +131,8 @@ final class ReplicaFetcher {
                 position.startOffset = min(position.startOffset, entry.recordedStart)
                 if isThrottled(entry, position) {
                     nextRetry = min(nextRetry, loop.now + settings.backoff)
+                } else if copies != nil, let next = nextPiece(entry, position) {
+                    nextRetry = min(nextRetry, next)
                 } else {
                     positions.append((id, position))
                 }
@@ -127,6 +156,17 @@ final class ReplicaFetcher {
         guard entry.isThrottled, entry.leaderHighWatermark.map({ position.offset < $0 }) ?? true else { return false }
         return service.quotas.follower.isExceeded(service, at: loop.now)
     }
+
+    /// The time until which a copy of the balance waits; nil if it does not. One that has caught up never waits, since producers may soon
+    /// wait for it.
+    private func nextPiece(_ entry: FollowedPartition, _ position: FollowerPosition) -> Instant? {
+        let next = service.quotas.balance.nextPiece
+        guard next > loop.now, entry.leaderHighWatermark.map({ position.offset < $0 }) ?? true else { return nil }
+        return next
+    }
+
+    /// The bytes a second for the copies of the balance.
+    var copyRate: Int { service.image.balanceSettings(service.node.configuration).bytesPerSecond }
 
     private func wait(until instant: Instant) {
         guard instant < .distantFuture else { return }
@@ -181,13 +221,16 @@ final class ReplicaFetcher {
     ) {
         let positions = Dictionary(uniqueKeysWithValues: wanted.map { ($0.id, $0.position) })
         var request = request(wanted, positions)
+        if copies != nil { request.maxBytes = min(request.maxBytes, CopyThrottle.pieceBytes(rate: copyRate)) }
         if end < .distantFuture {
             request.maxWaitMs = min(request.maxWaitMs, Int32(clamping: (end - loop.now).wholeMilliseconds + 1))
         }
-        sentPositions = positions
+        (sentPositions, fetchCount, isAwaitingResponse) = (positions, fetchCount + 1, true)
         channel.send(request, timeout: settings.timeout, idleTimeout: settings.idleTimeout) { [weak self] result in
             guard let self, !self.isClosed else { return }
+            self.isAwaitingResponse = false
             switch result {
+            case .failure where exchange(&self.isInterrupting, with: false): self.loop.runNext { self.finishRound() }
             case .failure: self.retryRound()
             case .success(let response): self.handleResponse(response, positions)
             }

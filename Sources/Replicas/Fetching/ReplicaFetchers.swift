@@ -1,12 +1,14 @@
 // The fetchers of one loop. They follow the view of the cluster: each replica that has a leader on another broker gets a
 // fetcher.
 //
-// Replicas with the same leader share its fetchers (`num.replica.fetchers`), and each fetcher belongs to one loop. Owner: the
-// loop.
+// Replicas with the same leader share its fetchers (`num.replica.fetchers`), and each fetcher belongs to one loop. Copies of the
+// balance have fetchers of their own, so that no record that a producer waits for is sent behind them. Owner: the loop.
 
+import Balance
 import Basics
 import ClusterImage
 import Configuration
+import Controller
 package import Environment
 import Metadata
 import Replication
@@ -16,6 +18,10 @@ package final class ReplicaFetchers {
     private struct Key: Hashable {
         var leader: NodeId
         var number: Int
+        var isForBalance: Bool
+
+        /// Sorts fetchers in the same order in every process.
+        var rank: (NodeId, Int, Int) { (leader, number, isForBalance ? 1 : 0) }
     }
 
     /// A replica that follows, with its fetcher.
@@ -42,13 +48,18 @@ package final class ReplicaFetchers {
     /// Applies the changes of a newer view.
     package func updateView(_ view: ClusterView) {
         for id in view.changed.sorted() {
-            let wanted = view.byId[id].map(followed) ?? [:]
+            let wanted = view.byId[id].map { followed($0, view.image) } ?? [:]
             let former = assigned[id] ?? [:]
             guard !wanted.isEmpty || !former.isEmpty else { continue }
             for (index, key) in former.sorted(by: { $0.key < $1.key }) where wanted[index]?.key != key {
                 fetchers[key]?.remove(TopicIdPartition(id, index))
+                if key.isForBalance, fetchers[key]?.followed.isEmpty ?? false { fetchers.removeValue(forKey: key)?.close() }
             }
             for (index, entry) in wanted.sorted(by: { $0.key < $1.key }) {
+                // The balance moves partitions while producers write to them.
+                if former[index] != entry.key, !entry.key.isForBalance, isBalanced(view.image) {
+                    fetchers[entry.key]?.interruptParkedFetch()
+                }
                 fetcher(entry.key).follow(
                     TopicIdPartition(id, index), entry.replica, entry.epoch, isThrottled: entry.isThrottled)
             }
@@ -56,13 +67,16 @@ package final class ReplicaFetchers {
         }
     }
 
-    private func followed(_ topic: TopicView) -> [Int32: FollowedReplica] {
+    private func isBalanced(_ image: ClusterImage) -> Bool { image.balanceMode(service.node.configuration) == .on }
+
+    private func followed(_ topic: TopicView, _ image: ClusterImage) -> [Int32: FollowedReplica] {
         var found: [Int32: FollowedReplica] = [:]
         for (index, replica) in topic.replicas {
             guard let partition = topic.image.partitions[index], partition.leader != .none,
                 partition.leader != service.node.nodeId
             else { continue }
-            let key = Key(leader: partition.leader, number: Int(index) % perLeader)
+            let isCopy = !partition.adding.isEmpty && image.balanceTarget(of: TopicIdPartition(topic.id, index)) == service.node.nodeId
+            let key = Key(leader: partition.leader, number: Int(index) % perLeader, isForBalance: isCopy)
             guard (Int(key.leader.rawValue) + key.number) % service.node.environment.loops.count == loop.index else { continue }
             found[index] = FollowedReplica(
                 key: key, replica: replica, epoch: partition.leaderEpoch,
@@ -73,13 +87,13 @@ package final class ReplicaFetchers {
 
     private func fetcher(_ key: Key) -> ReplicaFetcher {
         if let known = fetchers[key] { return known }
-        let fetcher = ReplicaFetcher(from: key.leader, loop: loop, service: service)
+        let fetcher = ReplicaFetcher(from: key.leader, loop: loop, service: service, isForBalance: key.isForBalance)
         fetchers[key] = fetcher
         return fetcher
     }
 
     package func close() {
-        let inOrder = fetchers.sorted { ($0.key.leader, $0.key.number) < ($1.key.leader, $1.key.number) }
+        let inOrder = fetchers.sorted { $0.key.rank < $1.key.rank }
         for entry in inOrder { entry.value.close() }
         fetchers = [:]
         assigned = [:]

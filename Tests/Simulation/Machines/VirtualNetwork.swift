@@ -20,6 +20,21 @@ final class VirtualInternet: @unchecked Sendable {
     /// Until when nothing goes from one machine to another.
     private var closedWays: [Way: Int64] = [:]
 
+    /// Bytes a second that a machine can send, and receive; nil for any number. With a limit, delays come from the queues of these links and
+    /// from up to 2 ms on the way, and no longer from rare accidents.
+    var linkRate: Int?
+    /// When the links of the machines have passed on what they have got so far.
+    private var sendingUntil: [String: Int64] = [:]
+    private var receivingUntil: [String: Int64] = [:]
+
+    /// When `count` bytes that are sent now have passed the links of both machines.
+    fileprivate func passage(of count: Int, from: String, to: String, rate: Int) -> Int64 {
+        let time = Int64(count) * 1_000_000_000 / Int64(rate)
+        sendingUntil[from] = max(sendingUntil[from] ?? 0, world.now) + time
+        receivingUntil[to] = max(receivingUntil[to] ?? 0, world.now) + time
+        return max(sendingUntil[from] ?? 0, receivingUntil[to] ?? 0)
+    }
+
     /// Machines without power: nobody refuses a connection there.
     fileprivate var silentMachines: Set<String> = []
 
@@ -208,7 +223,7 @@ final class VirtualTransport: Transport {
             let chunk = Array(bytes.prefix(count))
             bytes.removeFirst(count)
             if internet.breakChance > 0, internet.world.chance(internet.breakChance) { return breakOff() }
-            transmit { [self] in
+            transmit(count) { [self] in
                 if !isDropped { peer.arrived(chunk) }
             }
         }
@@ -230,10 +245,15 @@ final class VirtualTransport: Transport {
     }
 
     /// Runs `action` at the other end, in the order of sending.
-    private func transmit(_ action: @escaping () -> Void) {
+    private func transmit(_ count: Int = 0, _ action: @escaping () -> Void) {
         guard let peer else { return }
         let world = internet.world
-        lastArrival = max(lastArrival, world.now + 50_000 + world.delay(upTo: world.chance(5) ? 50_000 : 500))
+        if let rate = internet.linkRate {
+            let passed = internet.passage(of: count, from: life.machine, to: peer.life.machine, rate: rate)
+            lastArrival = max(lastArrival, passed + 50_000 + world.delay(upTo: 2000))
+        } else {
+            lastArrival = max(lastArrival, world.now + 50_000 + world.delay(upTo: world.chance(5) ? 50_000 : 500))
+        }
         lastArrival = max(lastArrival, world.now + internet.lateness(from: life, to: peer.life, isAnswer: !isOutgoing))
         lastArrival = max(lastArrival, life.silentUntil, peer.life.silentUntil, internet.opens(from: life, to: peer.life))
         peer.virtualLoop.enter(after: lastArrival - world.now, action)

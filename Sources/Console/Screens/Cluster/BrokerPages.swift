@@ -27,7 +27,7 @@ enum BrokerPages {
                 free.map { "\(Figures.bytes($0))" } ?? "–", count("martlet_connections"),
             ]
         }
-        let body: Html = "<div class=\"title\"><h1>Brokers</h1></div>\(table.html)"
+        let body: Html = "<div class=\"title\"><h1>Brokers</h1><a class=\"button\" href=\"balance\">Balance</a></div>\(table.html)"
         return .page(Page(title: "Brokers", section: .brokers, body: body, isLive: true))
     }
 

@@ -1,0 +1,72 @@
+// A report as entries of DescribeConfigs (Docs/decisions/0006). A value has fields with tabs between them; later releases may add some.
+//
+//     state       mode, state, bytes a second, 1 if the plan is partial, number of obstacles, reason
+//     broker.N    id, state, capacity, bytes, replicas, leaders and traffic now, the same after the plan, rack
+//     copy.N      topic, partition, kind, from, to, reason, bytes, explanation
+//     move.N      the same
+//     obstacle.N  topic, partition, reason
+
+import Basics
+
+extension BalanceReport {
+    package typealias Entry = (name: String, fields: [String])
+
+    package var entries: [Entry] {
+        func numbered(_ name: String, _ rows: [[String]]) -> [Entry] { rows.enumerated().map { ("\(name).\($0)", $1) } }
+        func fields(_ load: Load) -> [String] { [load.bytes, load.replicas, load.leaders, load.traffic].map { "\($0)" } }
+        func fields(_ move: BalanceMove) -> [String] {
+            [
+                move.partition.topic, "\(move.partition.partition)", move.kind.rawValue, "\(move.from)", "\(move.to)", move.reason.rawValue,
+                "\(move.bytes)", move.explanation,
+            ]
+        }
+        func fields(_ broker: Broker) -> [String] {
+            let rack = String((broker.rack ?? "").unicodeScalars.prefix(255))
+            return ["\(broker.id)", broker.state, "\(broker.capacity)"] + fields(broker.now) + fields(broker.planned) + [rack]
+        }
+        let head: Entry = ("state", [mode.rawValue, state.rawValue, "\(bytesPerSecond)", isPartial ? "1" : "0", "\(obstacleCount)", reason])
+        let stuck = obstacles.map { [$0.partition.topic, "\($0.partition.partition)", $0.reason] }
+        return [head] + numbered("broker", brokers.map(fields)) + numbered("copy", copies.map(fields)) + numbered("move", moves.map(fields))
+            + numbered("obstacle", stuck)
+    }
+
+    /// Returns nil without a valid entry `state`. Other entries that are invalid are left out.
+    package init?(_ entries: [Entry]) {
+        func rows(_ name: String, count: Int) -> [[String]] {
+            let found = entries.filter { $0.name.hasPrefix(name + ".") && $0.fields.count >= count }
+            return found.map { (Int($0.name.dropFirst(name.count + 1)) ?? 0, $0.fields) }.sorted { $0.0 < $1.0 }.map(\.1)
+        }
+        guard let head = entries.first(where: { $0.name == "state" })?.fields, head.count >= 6,
+            let mode = BalanceSettings.Mode(rawValue: head[0]), let state = State(rawValue: head[1])
+        else { return nil }
+        self.init(BalanceSettings())
+        (self.mode, self.state, bytesPerSecond) = (mode, state, max(1, amount(head[2])))
+        (isPartial, obstacleCount, reason) = (head[3] == "1", amount(head[4]), head[5])
+        func load(_ fields: ArraySlice<String>) -> Load {
+            let numbers = fields.map(amount)
+            return Load(bytes: numbers[0], replicas: numbers[1], leaders: numbers[2], traffic: numbers[3])
+        }
+        brokers = rows("broker", count: 12).map {
+            Broker(
+                id: node($0[0]), state: $0[1], capacity: amount($0[2]), now: load($0[3..<7]), planned: load($0[7..<11]),
+                rack: $0[11].isEmpty ? nil : $0[11])
+        }
+        copies = rows("copy", count: 8).prefix(Planner.movesMax).compactMap(BalanceMove.init)
+        moves = rows("move", count: 8).prefix(Planner.movesMax).compactMap(BalanceMove.init)
+        obstacles = rows("obstacle", count: 3).map { Obstacle(partition: TopicPartition($0[0], Int32($0[1]) ?? 0), reason: $0[2]) }
+    }
+}
+
+extension BalanceMove {
+    fileprivate init?(fields: [String]) {
+        guard let kind = Kind(rawValue: fields[2]), let reason = Reason(rawValue: fields[5]) else { return nil }
+        self.init(
+            partition: TopicPartition(fields[0], Int32(fields[1]) ?? 0), kind: kind, from: node(fields[3]), to: node(fields[4]),
+            reason: reason, bytes: amount(fields[6]), explanation: fields[7])
+    }
+}
+
+private func node(_ text: String) -> NodeId { NodeId(Int32(text) ?? -1) }
+
+/// A number that is small enough for sums.
+private func amount(_ text: String) -> Int { min(max(0, Int(text) ?? 0), 1 << 51) }

@@ -1,0 +1,128 @@
+// `martlet cluster balance`: prints what the balance of the active controller sees and plans.
+
+import Balance
+import Basics
+import Bytes
+import Client
+
+enum ClusterBalance {
+    static let spec = CommandSpec(
+        name: "balance", summary: "Print the load of the brokers, and the moves that would even it out.",
+        details: """
+            Prints the plan of the active controller, with the reason and the cost of each move. It changes nothing. With
+            martlet.balance=suggest the controller only plans; with martlet.balance=on it carries the plan out, a few moves at a time.
+            """,
+        options: [CommandSpec.outputOption, CommandSpec.headersOption],
+        examples: [
+            ("martlet cluster set martlet.balance=suggest", "let the controller measure and plan"),
+            ("martlet cluster balance", "print the plan"), ("martlet cluster set martlet.balance=on", "carry it out, and keep the balance"),
+        ],
+        run: run)
+
+    @Sendable private static func run(_ arguments: Arguments) throws -> Int32 {
+        try arguments.requireAtMost(0)
+        let wantsJson = try arguments.wantsJson()
+        let session = try Session(arguments)
+        let found: BalanceReport? = try session.admin { $0.describeBalance(completion: $1) }
+        guard let report = found else {
+            throw Failure("no broker knows the balance: they run Apache Kafka or an older release; martlet cluster reassign moves partitions")
+        }
+        if wantsJson { try json(report).print() } else { try print(report, arguments) }
+        return 0
+    }
+
+    // MARK: For people
+
+    private static func print(_ report: BalanceReport, _ arguments: Arguments) throws {
+        if !report.brokers.isEmpty {
+            try brokerTable(report).print(arguments)
+            try TextTable.printText("\n")
+        }
+        if !report.copies.isEmpty || !report.moves.isEmpty {
+            var table = TextTable("TOPIC", "PARTITION", "MOVE", "FROM", "TO", "SIZE", "REASON")
+            table.rows = (report.copies + report.moves).map { move in
+                [
+                    move.partition.topic, "\(move.partition.partition)", move.kind.rawValue, "\(move.from)", "\(move.to)",
+                    move.kind == .leader ? "-" : size(move.bytes), "\(move.reason.rawValue): \(move.explanation)",
+                ]
+            }
+            try table.print(arguments)
+            try TextTable.printText("\n")
+        }
+        try TextTable.printText(closingLines(report).map { $0.printable + "\n" }.joined())
+    }
+
+    private static func size(_ bytes: Int) -> String { ByteSize.text(Int64(bytes)) }
+
+    private static func brokerTable(_ report: BalanceReport) -> TextTable {
+        var table = TextTable("BROKER", "RACK", "STATE", "CAPACITY", "USED", "REPLICAS", "LEADERS", "TRAFFIC")
+        table.rows = report.brokers.map { broker in
+            func change(_ text: (BalanceReport.Load) -> String) -> String {
+                let (now, planned) = (text(broker.now), text(broker.planned))
+                return now == planned || report.state == .paused ? now : "\(now) -> \(planned)"
+            }
+            return [
+                "\(broker.id)", broker.rack ?? "-", broker.state, broker.capacity > 0 ? size(broker.capacity) : "-",
+                change { BalanceReport.percent($0.bytes, of: broker.capacity) }, change { "\($0.replicas)" }, change { "\($0.leaders)" },
+                change { size($0.traffic) + "/s" },
+            ]
+        }
+        return table
+    }
+
+    private static func closingLines(_ report: BalanceReport) -> [String] {
+        var lines = report.obstacles.map { "\($0.partition) cannot move: \($0.reason)" }
+        if report.obstacleCount > lines.count { lines.append("\(report.obstacleCount - lines.count) more cannot move") }
+        lines.append(report.summary)
+        if report.bytesToCopy > 0 {
+            lines.append(
+                "cost: \(size(report.bytesToCopy)) to copy, in \(TimeExpression.text(report.leastTime)) or more at "
+                    + "\(size(report.bytesPerSecond))/s for each broker")
+        }
+        if report.state == .off, report.reason.isEmpty {
+            lines.append("for a plan that moves nothing: martlet cluster set martlet.balance=suggest")
+        }
+        return lines
+    }
+
+    // MARK: For programs
+
+    private static func json(_ report: BalanceReport) -> Json {
+        func load(_ load: BalanceReport.Load) -> Json {
+            .object([
+                ("bytes", number(load.bytes)), ("replicas", number(load.replicas)), ("leaders", number(load.leaders)),
+                ("bytesPerSecond", number(load.traffic)),
+            ])
+        }
+        let brokers = report.brokers.map { broker in
+            Json.object([
+                ("node", .int(broker.id.rawValue)), ("rack", broker.rack.map(Json.string) ?? .null), ("state", .string(broker.state)),
+                ("capacity", broker.capacity > 0 ? number(broker.capacity) : .null), ("now", load(broker.now)),
+                ("planned", load(broker.planned)),
+            ])
+        }
+        let stuck = report.obstacles.map {
+            Json.object([("topic", .string($0.partition.topic)), ("partition", .int($0.partition.partition)), ("reason", .string($0.reason))])
+        }
+        let cost = Json.object([
+            ("bytes", number(report.bytesToCopy)), ("bytesPerSecond", number(report.bytesPerSecond)),
+            ("leastMs", .number("\(report.leastTime.wholeMilliseconds)")),
+        ])
+        return .object([
+            ("mode", .string(report.mode.rawValue)), ("state", .string(report.state.rawValue)),
+            ("reason", report.reason.isEmpty ? .null : .string(report.reason)), ("brokers", .array(brokers)),
+            ("copies", .array(report.copies.map(json))), ("moves", .array(report.moves.map(json))), ("partial", .bool(report.isPartial)),
+            ("stuck", .array(stuck)), ("stuckCount", number(report.obstacleCount)), ("cost", cost),
+        ])
+    }
+
+    private static func json(_ move: BalanceMove) -> Json {
+        .object([
+            ("topic", .string(move.partition.topic)), ("partition", .int(move.partition.partition)), ("kind", .string(move.kind.rawValue)),
+            ("from", .int(move.from.rawValue)), ("to", .int(move.to.rawValue)), ("bytes", number(move.bytes)),
+            ("reason", .string(move.reason.rawValue)), ("explanation", .string(move.explanation)),
+        ])
+    }
+
+    private static func number(_ value: Int) -> Json { .number("\(value)") }
+}

@@ -1,0 +1,164 @@
+// Runs the balance at the active controller: has the pool make a step from time to time, appends its records, and logs what happens.
+// It exists only while this node has the active controller and `martlet.balance` is not off.
+//
+// Owner: the controller's loop.
+
+package import Balance
+import Basics
+import Channel
+import ClusterImage
+import Configuration
+import Controller
+import Environment
+import WireProtocol
+
+/// What the balance of the active controller knows, for metrics.
+package struct BalanceStatus: Sendable {
+    package var report: BalanceReport
+    /// The moves that this controller has begun.
+    package var moveCounts: [BalanceMove.Reason: Int] = [:]
+}
+
+final class Balancer {
+    /// The least time between two steps, unless the interval is shorter.
+    private static let stepDelay: Duration = .seconds(1)
+
+    private unowned let driver: MetadataDriver
+    private var loads = BalanceLoads()
+    private(set) var status: BalanceStatus
+    /// The image of the last step.
+    private var image: ClusterImage
+    /// The copies in progress at the end of the last step.
+    private var copies: [BalanceMove] = []
+    private var isDeciding = false
+    /// Something has happened during the present step that the next one must see soon.
+    private var hasNews = false
+    private var isClosed = false
+    private lazy var timer = EarliestTimer(on: driver.loop) { [weak self] in self?.decide() }
+
+    init(_ driver: MetadataDriver) {
+        self.driver = driver
+        image = driver.controller.image
+        status = BalanceStatus(report: BalanceReport(image.balanceSettings(driver.node), reason: "the controller makes its first plan"))
+        loads.recordBrokers(of: image, at: driver.loop.now)
+        decideSoon()
+    }
+
+    func close() {
+        isClosed = true
+        timer.cancel()
+    }
+
+    private var interval: Duration { driver.controller.image.balanceSettings(driver.node).interval }
+
+    func record(_ load: BalanceLoads.Load, of broker: NodeId) {
+        if loads.record(load, of: broker, in: driver.controller.image, at: driver.loop.now) { decideSoon() }
+    }
+
+    func imageChanged() {
+        let now = driver.controller.image
+        loads.recordBrokers(of: now, at: driver.loop.now)
+        if !driver.controller.hasSameBrokers(as: image) || copies.contains(where: { !isRunning($0) }) { decideSoon() }
+    }
+
+    private func partition(of move: BalanceMove) -> PartitionImage? {
+        driver.controller.image.topic(named: move.partition.topic)?.partitions[move.partition.partition]
+    }
+
+    private func isRunning(_ copy: BalanceMove) -> Bool { partition(of: copy)?.adding == [copy.to] }
+
+    private func decideSoon() {
+        if isDeciding { hasNews = true } else { timer.set(driver.loop.now + min(Balancer.stepDelay, interval)) }
+    }
+
+    // MARK: Steps
+
+    private func decide() {
+        guard !isClosed else { return }
+        (isDeciding, hasNews, image) = (true, false, driver.controller.image)
+        loads.prune(to: image)
+        logEndedCopies()
+        let (controller, loads, limits, loop) = (driver.controller, loads, driver.replicaLimits, driver.loop)
+        let (now, wallClock) = (loop.now, driver.environment.clock.wallClock)
+        let balancer = Confined(self, to: loop)
+        driver.environment.pool.run {
+            let decision = controller.balance(loads, limits: limits, now: now, wallClock: wallClock)
+            loop.post { balancer.value.carryOut(decision) }
+        }
+    }
+
+    private func carryOut(_ decision: BalanceDecision) {
+        guard !isClosed else { return }
+        guard driver.controller.isCurrent(decision) else { return finishStep(hasMoved: true) }
+        let step = decision.step
+        logChanges(to: step.report)
+        (status.report, copies) = (step.report, step.report.copies)
+        guard !decision.records.isEmpty else { return finishStep(hasMoved: false) }
+        driver.append(decision.records) { [self] failure in
+            guard !isClosed else { return }
+            if let failure {
+                driver.logger.warning("controller", "the balance cannot begin its moves; it tries again", [("reason", "\(failure)")])
+            } else {
+                record(step)
+            }
+            finishStep(hasMoved: failure == nil && !(step.starts.isEmpty && step.cancellations.isEmpty))
+        }
+    }
+
+    private func finishStep(hasMoved: Bool) {
+        isDeciding = false
+        if hasMoved || hasNews { decideSoon() } else { timer.set(driver.loop.now + interval) }
+    }
+
+    // MARK: Log
+
+    private func record(_ step: BalanceStep) {
+        for move in step.starts.map(\.move) {
+            status.moveCounts[move.reason, default: 0] += 1
+            if move.kind == .replica { copies.append(move) }
+            let text = move.kind == .replica ? "the balance copies a replica" : "the balance moves a leader"
+            driver.logger.info("controller", text, fields(move) + [("bytes", "\(move.bytes)"), ("reason", move.explanation)])
+        }
+        for move in step.cancellations.map(\.move) {
+            copies.removeAll { $0.partition == move.partition }
+            driver.logger.warning("controller", "the balance has cancelled a copy", fields(move) + [("reason", move.explanation)])
+        }
+    }
+
+    private func fields(_ move: BalanceMove) -> [(String, String)] {
+        [("partition", "\(move.partition)"), ("from", "\(move.from)"), ("to", "\(move.to)")]
+    }
+
+    private func logEndedCopies() {
+        for copy in copies where !isRunning(copy) {
+            let hasArrived = partition(of: copy)?.replicas.contains(copy.to) ?? false
+            let text = hasArrived ? "the balance has moved a replica" : "somebody else has ended a copy of the balance"
+            driver.logger.info("controller", text, fields(copy))
+        }
+        copies = copies.filter(isRunning)
+    }
+
+    private func logChanges(to report: BalanceReport) {
+        let (before, logger) = (status.report, driver.logger)
+        let known = before.brokers.filter { $0.state == "lost" }.map(\.id)
+        for broker in report.brokers where broker.state == "lost" && broker.now.replicas > 0 && !known.contains(broker.id) {
+            logger.warning(
+                "controller", "a broker has been down for martlet.balance.replace.after.ms; the balance plans to replace its replicas",
+                [("broker", "\(broker.id)"), ("replicas", "\(broker.now.replicas)")])
+        }
+        if let first = report.obstacles.first, before.obstacles.isEmpty {
+            logger.warning(
+                "controller", "the balance cannot make moves that are needed; martlet cluster balance names them",
+                [("count", "\(report.obstacleCount)"), ("partition", "\(first.partition)"), ("reason", first.reason)])
+        }
+        guard report.state != before.state || report.reason != before.reason else { return }
+        let cost = [("moves", "\(report.moves.count)"), ("bytes", "\(report.bytesToCopy)")]
+        switch report.state {
+        case .paused: logger.info("controller", "the balance is paused", [("reason", report.reason)], atMostEvery: .seconds(10))
+        case .balanced: logger.info("controller", "the balance has nothing to move")
+        case .suggesting: logger.info("controller", "the balance suggests moves; martlet cluster balance prints them", cost)
+        case .moving: logger.info("controller", "the balance carries out a plan", cost)
+        case .off: break
+        }
+    }
+}

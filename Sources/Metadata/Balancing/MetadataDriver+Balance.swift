@@ -1,0 +1,66 @@
+// Starts and ends the balance with `martlet.balance` and the active controller, and responds to requests for its report.
+
+import Authorization
+package import Balance
+package import Basics
+import ClusterImage
+package import Controller
+import Environment
+package import WireProtocol
+
+extension MetadataDriver {
+    /// Call it when the image or the active controller has changed.
+    package func updateBalance() {
+        let isLeading = isActive && !isClosed
+        guard isLeading, controller.image.balanceMode(node) != .off else {
+            balancer?.close()
+            balancer = nil
+            if isLeading, case let records = controller.endBalance(), !records.isEmpty { append(records) { _ in } }
+            return
+        }
+        if let balancer { balancer.imageChanged() } else { balancer = Balancer(self) }
+    }
+
+    /// Does nothing unless this node runs the balance.
+    package func recordLoad(_ load: BalanceLoads.Load, of broker: NodeId) { balancer?.record(load, of: broker) }
+}
+
+extension DescribeConfigsResponse.DescribeConfigsResult {
+    /// The result for the resource `name` of the type `balanceType`.
+    package init(_ report: BalanceReport, name: String) {
+        self.init {
+            ($0.resourceType, $0.resourceName) = (DescribeConfigsRequest.balanceType, name)
+            $0.configs = report.entries.map { name, fields in
+                let value = fields.map { $0.replacing("\t", with: " ") }.joined(separator: "\t")
+                return DescribeConfigsResponse.DescribeConfigsResourceResult { ($0.name, $0.value, $0.readOnly) = (name, value, true) }
+            }
+        }
+    }
+}
+
+/// A broker forwards this request only for the report of the balance.
+extension DescribeConfigsRequest: ControllerRequest {
+    package func decide(on driver: MetadataDriver, completion: @escaping (Result<Response, MetadataFailure>) -> Void) {
+        guard resources.count <= 1, resources.allSatisfy({ $0.resourceType == DescribeConfigsRequest.balanceType }) else {
+            return completion(.success(errorResponse(.invalidRequest)))
+        }
+        let settings = driver.controller.image.balanceSettings(driver.node)
+        // The last report may be from before a change of the mode.
+        let known = (driver.balancer?.status.report).flatMap { $0.mode == settings.mode ? $0 : nil }
+        let report = known ?? BalanceReport(settings, reason: "the controller makes its first plan")
+        completion(.success(Response { $0.results = resources.map { .init(report, name: $0.resourceName) } }))
+    }
+
+    package func errorResponse(_ code: ErrorCode) -> Response {
+        Response {
+            $0.results = resources.map { resource in
+                Response.DescribeConfigsResult {
+                    ($0.errorCode, $0.errorMessage) = (code, code.message)
+                    ($0.resourceType, $0.resourceName) = (resource.resourceType, resource.resourceName)
+                }
+            }
+        }
+    }
+
+    package static func errorCodes(in response: Response) -> [ErrorCode] { response.results.map(\.errorCode) }
+}

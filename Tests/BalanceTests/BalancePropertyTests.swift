@@ -1,0 +1,88 @@
+// What holds in any cluster. `ModelCluster` checks each step, too: replicas, racks, room, and how many move at a time.
+
+import Balance
+import Basics
+import Testing
+
+@Suite struct BalancePropertyTests {
+    private static let seeds: ClosedRange<UInt64> = 1...40
+
+    @Test(arguments: seeds) func `it ends, moves nothing twice, and evens out the disks`(seed: UInt64) {
+        var model = ModelCluster(seed: seed)
+        model.run()
+        model.expectNoRepetition()
+        #expect(model.report.state == .balanced)
+        let hasRacks = model[broker: 1].rack != nil
+        // Racks of different size must hold the same.
+        #expect(hasRacks || model.spread <= 10)
+        let first = model.moves.count
+        model.addBroker(1000, rack: hasRacks ? "r0" : nil)
+        model.run()
+        model.expectNoRepetition(from: first)
+        let added = Int32(model.cluster.brokers.count)
+        #expect(model.replicaCount(on: added) > 0 && model.leaderCount(on: added) > 0 && (hasRacks || model.spread <= 10))
+    }
+
+    @Test(arguments: seeds) func `it ends and moves nothing twice while sizes and traffic jump`(seed: UInt64) {
+        var (model, random) = (ModelCluster(seed: seed), SeededRandom(seed: seed))
+        for _ in 0..<3 {
+            model.run { model in
+                let index = Int.random(in: model.cluster.partitions.indices, using: &random)
+                model.cluster.partitions[index].bytes = Int.random(in: 0...20 * ModelCluster.gigabyte, using: &random)
+                model.cluster.partitions[index].traffic = Int.random(in: 0...9_000_000, using: &random)
+            }
+        }
+        model.expectNoRepetition()
+    }
+
+    @Test(arguments: seeds) func `a lost broker is replaced, a drained one empties, and each partition keeps its replicas`(seed: UInt64) {
+        var model = ModelCluster(seed: seed)
+        model.cluster.partitions = model.cluster.partitions.map { partition in
+            var partition = partition
+            if partition.replicas == [NodeId(1)] { (partition.replicas, partition.leader) = ([NodeId(3)], NodeId(3)) }
+            partition.inSync = partition.replicas
+            return partition
+        }
+        let factors = model.cluster.partitions.map(\.replicas.count)
+        model.addBroker(2000, rack: model[broker: 1].rack)
+        model.stop(1, for: .seconds(600))
+        model[broker: 2].drain = .replicas
+        model.run()
+        #expect(model.replicaCount(on: 1) == 0 && model.replicaCount(on: 2) == 0 && model.report.state == .balanced)
+        #expect(model.cluster.partitions.map(\.inSync.count) == factors)
+        #expect(model.moves.drop { $0.reason == .lost }.allSatisfy { $0.reason != .lost })
+    }
+
+    @Test(arguments: seeds) func `nothing begins while the cluster is not well`(seed: UInt64) {
+        var well = ModelCluster(seed: seed)
+        well.addBroker(1000, rack: well[broker: 1].rack)
+        #expect(!BalanceStep(well.cluster).starts.isEmpty)
+        let index = well.cluster.partitions.firstIndex { $0.replicas.count > 1 } ?? 0
+        let illnesses: [(reason: String, cause: (inout ModelCluster) -> Void)] = [
+            ("broker 2 is down", { $0.stop(2, for: .seconds(599)) }), ("broker 3 stops", { $0[broker: 3].state = .stopping }),
+            ("broker 4 has not reported", { $0[broker: 4].capacity = 0 }),
+            ("until node 9 is upgraded", { $0.cluster.awaitedNodes = "node 9 is upgraded" }),
+            ("t-\(index) has no leader", { $0.cluster.partitions[index].leader = .none }),
+            ("t-\(index) lacks the replica", { $0.cluster.partitions[index].inSync.removeLast() }),
+            ("somebody else reassigns t-\(index)", { $0.cluster.partitions[index].removing = [$0.cluster.partitions[index].leader] }),
+        ]
+        for (reason, cause) in illnesses {
+            var model = well
+            cause(&model)
+            let step = BalanceStep(model.cluster)
+            #expect(step.starts.isEmpty && step.cancellations.isEmpty && step.report.state == .paused)
+            #expect(step.report.reason.contains(reason))
+        }
+    }
+
+    @Test(arguments: seeds) func `a suggestion is the plan that begins, and reaches a client as it is`(seed: UInt64) {
+        var model = ModelCluster(seed: seed)
+        model.addBroker(1000, rack: model[broker: 1].rack)
+        let carriedOut = BalanceStep(model.cluster)
+        model.cluster.settings.mode = .suggest
+        let suggested = BalanceStep(model.cluster)
+        #expect(suggested.starts.isEmpty && suggested.report.state == .suggesting && suggested.report.moves == carriedOut.report.moves)
+        #expect(carriedOut.starts.first?.move == suggested.report.moves.first)
+        #expect(BalanceReport(suggested.report.entries.reversed()) == suggested.report)
+    }
+}

@@ -1,0 +1,151 @@
+// A cluster in which the steps of the balance take effect, and which checks each of them against the rules.
+
+import Balance
+import Basics
+import Testing
+
+struct ModelCluster {
+    static let gigabyte = 1 << 30
+
+    var cluster: BalanceCluster
+    /// All moves that have begun.
+    private(set) var moves: [BalanceMove] = []
+
+    /// Brokers 1, 2, 3 and so on, with capacities in GiB.
+    init(capacities: [Int], racks: [String] = []) {
+        var settings = BalanceSettings()
+        (settings.mode, settings.replaceAfter) = (.on, .seconds(600))
+        cluster = BalanceCluster(settings, brokers: [], partitions: [])
+        for (index, capacity) in capacities.enumerated() { addBroker(capacity, rack: racks.isEmpty ? nil : racks[index]) }
+    }
+
+    /// Four to nine brokers of different size, with racks or without, and partitions of very different size and traffic anywhere.
+    init(seed: UInt64) {
+        var random = SeededRandom(seed: seed)
+        let count = Int.random(in: 4...9, using: &random)
+        let rackCount = [0, 0, 2, 3].randomElement(using: &random) ?? 0
+        self.init(
+            capacities: (0..<count).map { _ in Int.random(in: 600...1500, using: &random) },
+            racks: rackCount == 0 ? [] : (0..<count).map { "r\($0 % rackCount)" })
+        for _ in 0..<count * 12 {
+            let replicas = Array(Array(1...Int32(count)).shuffled(using: &random).prefix(Int.random(in: 1...3, using: &random)))
+            let size = Int.random(in: 0...4, using: &random) * Int.random(in: 0...5 * ModelCluster.gigabyte, using: &random)
+            add(replicas, bytes: size, traffic: Int.random(in: 0...3, using: &random) * Int.random(in: 0...1_000_000, using: &random))
+        }
+    }
+
+    mutating func addBroker(_ capacity: Int, rack: String? = nil) {
+        var broker = BalanceBroker(NodeId(Int32(cluster.brokers.count + 1)))
+        (broker.capacity, broker.usable, broker.rack) = (capacity * ModelCluster.gigabyte, capacity * ModelCluster.gigabyte, rack)
+        cluster.brokers.append(broker)
+    }
+
+    mutating func add(_ replicas: [Int32], count: Int = 1, bytes: Int = gigabyte, traffic: Int = 0, topic: String = "t") {
+        for _ in 0..<count {
+            let (id, ids) = (TopicIdPartition(Uuid(high: 1, low: 2), Int32(cluster.partitions.count)), replicas.map(NodeId.init))
+            var partition = BalancePartition(id, topic: topic, replicas: ids, inSync: ids, leader: ids[0])
+            (partition.bytes, partition.traffic) = (bytes, traffic)
+            cluster.partitions.append(partition)
+        }
+    }
+
+    subscript(broker id: Int32) -> BalanceBroker {
+        get { cluster.brokers[Int(id) - 1] }
+        set { cluster.brokers[Int(id) - 1] = newValue }
+    }
+
+    /// The broker has been down for this time, and others lead.
+    mutating func stop(_ id: Int32, for time: Duration) {
+        self[broker: id].state = .down(time)
+        for index in cluster.partitions.indices {
+            cluster.partitions[index].inSync.removeAll { $0 == NodeId(id) }
+            if cluster.partitions[index].leader == NodeId(id) {
+                cluster.partitions[index].leader = cluster.partitions[index].inSync.first ?? .none
+            }
+        }
+    }
+
+    var report: BalanceReport { BalanceStep(cluster).report }
+
+    func replicaCount(on id: Int32) -> Int { cluster.partitions.count { $0.replicas.contains(NodeId(id)) } }
+    func leaderCount(on id: Int32) -> Int { cluster.partitions.count { $0.leader == NodeId(id) } }
+    private func bytes(on id: NodeId) -> Int { cluster.partitions.reduce(0) { $0 + ($1.replicas.contains(id) ? $1.bytes : 0) } }
+
+    /// The percentage points between the fullest and the emptiest of the brokers that serve.
+    var spread: Double {
+        let uses = cluster.brokers.filter { $0.state == .serving }.map { 100 * Double(bytes(on: $0.id)) / Double($0.capacity) }
+        return (uses.max() ?? 0) - (uses.min() ?? 0)
+    }
+
+    /// The pairs of replicas that share a rack.
+    func crowding(_ replicas: [NodeId]) -> Int {
+        let racks = replicas.map { self[broker: $0.rawValue].rack }
+        return racks.indices.reduce(0) { sum, index in sum + racks[..<index].count { $0 == racks[index] } }
+    }
+
+    // MARK: Steps
+
+    /// Makes a step, as a new controller would: it has only the text of the ledger.
+    @discardableResult
+    mutating func step() -> BalanceStep {
+        let step = BalanceStep(cluster)
+        #expect(step.starts.count <= cluster.settings.movesMax)
+        for planned in step.cancellations { place(Int(planned.id.partition), on: planned.replicas) }
+        for planned in step.starts { begin(planned) }
+        cluster.ledger = BalanceLedger(step.ledger.entries)
+        cluster.now.milliseconds += 1000
+        let copies = cluster.partitions.filter(\.isReassigned)
+        #expect(step.starts.isEmpty || copies.count <= cluster.settings.movesMax)
+        #expect(step.starts.isEmpty || Dictionary(grouping: copies, by: \.leader).values.allSatisfy { Set($0.map(\.adding)).count == 1 })
+        return step
+    }
+
+    private mutating func begin(_ planned: PlannedMove) {
+        let (move, index) = (planned.move, Int(planned.id.partition))
+        let before = cluster.partitions[index]
+        moves.append(move)
+        #expect(!before.isReassigned && Set(planned.replicas).count == before.replicas.count, "\(move)")
+        #expect(self[broker: move.to.rawValue].state == .serving, "\(move)")
+        guard move.kind == .replica else {
+            #expect(Set(planned.replicas) == Set(before.replicas) && planned.replicas[0] == move.to && before.inSync.contains(move.to))
+            (cluster.partitions[index].replicas, cluster.partitions[index].leader) = (planned.replicas, move.to)
+            return
+        }
+        #expect(Set(planned.replicas).symmetricDifference(before.replicas) == [move.from, move.to], "\(move)")
+        #expect([.lost, .drain].contains(move.reason) || crowding(planned.replicas) <= crowding(before.replicas), "\(move)")
+        cluster.partitions[index].replicas = planned.replicas + [move.from]
+        (cluster.partitions[index].adding, cluster.partitions[index].removing) = ([move.to], [move.from])
+        let target = self[broker: move.to.rawValue]
+        #expect(bytes(on: move.to) <= target.usable - target.capacity / 10, "\(move)")
+    }
+
+    private mutating func place(_ index: Int, on replicas: [NodeId]) {
+        var partition = cluster.partitions[index]
+        (partition.replicas, partition.adding, partition.removing) = (replicas, [], [])
+        partition.inSync = replicas.filter { self[broker: $0.rawValue].state == .serving }
+        if !replicas.contains(partition.leader) { partition.leader = partition.inSync.first ?? .none }
+        cluster.partitions[index] = partition
+    }
+
+    /// Makes steps until nothing moves. Copies end in any order. `meanwhile` runs before each step.
+    mutating func run(meanwhile: (inout ModelCluster) -> Void = { _ in }) {
+        var random = SeededRandom(seed: UInt64(moves.count))
+        for _ in 0..<2000 {
+            meanwhile(&self)
+            if step().starts.isEmpty, !cluster.partitions.contains(where: \.isReassigned) { return }
+            for (index, partition) in cluster.partitions.enumerated() where partition.isReassigned && Bool.random(using: &random) {
+                place(index, on: partition.replicas.filter { !partition.removing.contains($0) })
+            }
+        }
+        Issue.record("the balance does not end")
+    }
+
+    /// Checks that no replica and no leader of the moves from `first` on was moved twice, and that none has come back.
+    func expectNoRepetition(from first: Int = 0) {
+        var seen: Set<String> = []
+        for move in moves[first...] where move.reason != .preferred {
+            let names = move.kind == .leader ? ["leader"] : ["\(move.from)", "\(move.to)"]
+            for name in names { #expect(seen.insert("\(move.partition) \(name)").inserted, "\(move)") }
+        }
+    }
+}
