@@ -86,7 +86,7 @@ let tuningKeys = """
     martlet.oauthbearer.accept.unsigned | bool | false | | r | works | For tests alone: also accepts tokens without a signature, which anybody can write.
     martlet.admin.listener | string | http://127.0.0.1:9644 | | r | works | The address for metrics and health by HTTP, http://HOST:PORT; without a value there is none.
     martlet.balance | string | off | off,suggest,on | c | works | Whether the active controller plans moves that even out the brokers (suggest), and carries them out (on).
-    martlet.balance.bytes.per.second | long | 33554432 | 1024.. | c | works | How fast a broker copies the replicas that the balance gives it, beside what producers write to them meanwhile.
+    martlet.balance.bytes.per.second | long | 33554432 | 1024.. | c | works | How fast a broker copies the replicas that the balance gives it.
     martlet.balance.capacity.bytes | long | -1 | -1.. | c | works | The room that the balance sees on a broker; -1 is the size of its disks.
     martlet.balance.drain | string | none | none,leaders,replicas | b | works | What the balance keeps away from a broker.
     martlet.balance.excluded.topics | list | "" | | c | works | Topics that the balance moves only away from lost and drained brokers.

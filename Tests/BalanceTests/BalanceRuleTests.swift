@@ -138,6 +138,16 @@ import Testing
         #expect(model.step().starts.count == 1)
     }
 
+    @Test(arguments: [0, 500, 900, 5000]) func `a copy keeps to the throttle unless it could not end so`(written: Int64) {
+        // The throttle lets 1,000 records through in a second.
+        var (progress, end, leaderEnd, fastest) = (CopyProgress(), Offset(0), Offset(500_000), 1)
+        for second in 0..<Int64(2000) where end < leaderEnd {
+            progress.record(end: end, leaderEnd: leaderEnd, at: Instant(nanoseconds: second * 1_000_000_000))
+            (end, leaderEnd, fastest) = (end + 1000 * Int64(progress.speedup), leaderEnd + written, max(fastest, progress.speedup))
+        }
+        #expect(end >= leaderEnd && fastest == [0: 1, 500: 1, 900: 2, 5000: 8][written])
+    }
+
     @Test func `a plan has a limit, and says that more follows`() {
         var model = ModelCluster(capacities: [10_000, 10_000])
         model.add([1], count: 2400)

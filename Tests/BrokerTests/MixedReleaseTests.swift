@@ -61,16 +61,16 @@ import WireProtocol
             #expect(refused.errorCode == .unsupportedVersion)
             #expect(refused.errorMessage == "The cluster offers no share groups \(reason).")
             #expect(try peer.partitionCount(of: "__transaction_state") == 0)
-            #expect(broker.log.holding("does not offer a feature yet").count == 4)
+            #expect(broker.log.holding("does not offer a feature yet").count == 5)
             #expect(
                 try peer.metric("martlet_feature_waiting", of: 1).contains { $0.contains("transactions") && $0.contains("node 9") })
 
             // The node is upgraded.
-            try broker.registerOthers([9], port: node.port, martletVersion: 2)
+            try broker.registerOthers([9], port: node.port, martletVersion: 3)
             _ = try peer.create("__transaction_state", on: [1])
             #expect(try peer.beginProducer("tx").errorCode == .none)
             _ = try eventually("a member joins") { try join(peer).errorCode == .none ? true : nil }
-            #expect(broker.log.holding("offers a feature now").count == 4)
+            #expect(broker.log.holding("offers a feature now").count == 5)
             #expect(try peer.metric("martlet_feature_waiting", of: 1).isEmpty)
         }
     }
@@ -94,6 +94,23 @@ import WireProtocol
         }
     }
 
+    @Test(arguments: [true, false]) func `the balance stays off and says for whom it waits`(isKafka: Bool) throws {
+        let node = try FakeVoter(isKafka ? Self.kafka : Self.older)
+        try withBroker(Peer.controllerSettings) { broker in
+            try broker.registerOthers([9], port: node.port, martletVersion: isKafka ? nil : 2)
+            let peer = try Peer(port: broker.clientPort)
+            let end = isKafka ? "until node 9 of Apache Kafka is replaced" : "until node 9 is upgraded"
+            let report = DescribeConfigsRequest { $0.resources = [.init { $0.resourceType = DescribeConfigsRequest.balanceType }] }
+            _ = try eventually("the report names node 9") {
+                try peer.call(report, version: 4).results.first?.configs.first { $0.value?.hasSuffix(end) ?? false }
+            }
+            let on = IncrementalAlterConfigsRequest.AlterableConfig { ($0.name, $0.value) = ("martlet.balance", "on") }
+            let request = IncrementalAlterConfigsRequest { $0.resources = [.init { ($0.resourceType, $0.configs) = (4, [on]) }] }
+            let refused = try #require(try peer.call(request, version: 1).responses.first)
+            #expect(refused.errorCode == .invalidConfig && refused.errorMessage?.contains("must be off \(end)") == true)
+        }
+    }
+
     @Test func `nodes of Apache Kafka have transactions and share groups`() throws {
         let node = try FakeVoter(Self.kafka)
         try withBroker(Peer.controllerSettings) { broker in
@@ -106,7 +123,8 @@ import WireProtocol
             }
             #expect(found.errorCode == .none)
             #expect(try peer.beginProducer("tx").errorCode == .none)
-            #expect(broker.log.holding("does not offer a feature yet").allSatisfy { $0.contains("delayed records") })
+            let waiting = broker.log.holding("does not offer a feature yet")
+            #expect(waiting.allSatisfy { $0.contains("delayed records") || $0.contains("martlet.balance") })
         }
     }
 }

@@ -38,7 +38,7 @@ import WireProtocol
     }
 
     @Test func `a cluster whose nodes have this release offers everything, whoever is down`() {
-        let nodes: [Int32: Int16?] = [1: 2, 2: 2, 3: 2]
+        let nodes: [Int32: Int16?] = [1: 3, 2: 3, 3: 3]
         let found = gaps(image(nodes, controllers: nodes, fenced: [2, 3]), voters: [1, 2, 3, 4])
         #expect(found == FeatureGaps())
     }
@@ -54,7 +54,7 @@ import WireProtocol
 
     @Test func `a feature waits for the nodes below its own level`() {
         let found = gaps(image([1: 2, 2: 1]))
-        #expect(found.certain.map(\.feature) == [.delaysAndIds] && found[.delaysAndIds]?.end == "node 2 is upgraded")
+        #expect(found.certain.map(\.feature) == [.delaysAndIds, .balance] && found[.delaysAndIds]?.end == "node 2 is upgraded")
     }
 
     @Test func `voters of Apache Kafka forget settings, and have the rest`() {
@@ -66,7 +66,7 @@ import WireProtocol
             #expect(found[feature]?.end == "nodes 2, 7 of Apache Kafka vote no more")
         }
         let withoutVotes = gaps(mixed, voters: [1], [2: .kafka, 7: .kafka])
-        #expect(withoutVotes.certain.map(\.feature) == [.delaysAndIds] && withoutVotes[.delaysAndIds]?.foreign == [NodeId(2)])
+        #expect(withoutVotes.certain.map(\.feature) == [.delaysAndIds, .balance] && withoutVotes[.delaysAndIds]?.foreign == [NodeId(2)])
     }
 
     @Test func `a node that has not been asked yet makes clients wait, one that cannot be reached does not`() {

@@ -64,7 +64,8 @@ def test_every_screen_opens_without_a_complaint_of_the_browser(shop, browser):
         "topic-settings?name=orders&all=1": "retention.ms", "topic-delayed?name=orders": "No record waits",
         "topic-produce?name=orders": "Write the record", "topic-delete?name=orders": "1,000 records",
         "record?name=orders&partition=0&offset=0": "trace", "groups": "billing", "group?name=billing": "Nobody reads",
-        "group-offsets?name=billing": "Go on reading", "brokers": "Broker 1", "broker?id=1": "Log directories",
+        "group-offsets?name=billing": "Go on reading", "brokers": "Broker 1", "balance": "The balance is off",
+        "broker?id=1": "Log directories",
         "transactions": "No producer uses transactions", "access": "Everybody may do everything", "users": "New user",
         "quotas": "New limit", "clients": "martlet-console", "client-metrics": "Clients are not asked", "events": "orders.dlq",
     }

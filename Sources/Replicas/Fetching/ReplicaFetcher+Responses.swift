@@ -1,6 +1,7 @@
 // Handles the leader's response for one partition. The follower appends the batches unchanged, truncates a log that differs
 // from the leader's, and restarts a log whose next records the leader has deleted.
 
+import Balance
 import Basics
 import Bytes
 import Channel
@@ -40,10 +41,11 @@ extension ReplicaFetcher {
             return backOff(id, entry.epoch)
         }
         followed[id]?.leaderHighWatermark = Offset(data.highWatermark)
-        if copies != nil {
-            let growth = entry.leaderHighWatermark.map { data.highWatermark &- $0.rawValue } ?? 0
-            let bytes = copies?[id, default: CopyProgress()].count(batches, growth: growth) ?? 0
-            service.quotas.balance.record(bytes, rate: copyRate, at: loop.now)
+        if var progress = copies?[id, default: CopyProgress()] {
+            progress.record(end: requested.offset, leaderEnd: Offset(data.highWatermark), at: loop.now)
+            copies?[id] = progress
+            let bytes = batches.reduce(0) { $0 + $1.header.byteCount }
+            service.quotas.balance.record(bytes, rate: copyRate, speedup: progress.speedup, at: loop.now)
         }
         if entry.isThrottled {
             service.quotas.follower.record(batches.reduce(0) { $0 + $1.header.byteCount }, at: loop.now)

@@ -80,7 +80,7 @@ final class BalanceOracle {
         for index in Set(own).union(former.keys) { grown += max(0, (topic.replicas[index]?.log.size ?? 0) - (former[index] ?? 0)) }
         sizes[machine.name] = Dictionary(uniqueKeysWithValues: own.map { ($0, topic.replicas[$0]?.log.size ?? 0) })
         growth[machine.name] = ((growth[machine.name] ?? []) + [grown]).suffix(BalanceOracle.window)
-        // Each copy may be a piece ahead, and what producers write does not count.
+        // Each copy may be a piece ahead, and a copy that has just ended gets what producers write.
         let allowed = BalanceWorld.rate / 10 * (BalanceOracle.window + BalanceWorld.movesMax + 1)
         if let sum = growth[machine.name]?.reduce(0, +), sum > allowed { owner.violate("\(machine.name) has copied \(sum) bytes in 3 s") }
     }

@@ -76,7 +76,8 @@ package final class BalanceWorld {
 
     func violate(_ text: String) {
         world.addTrace("VIOLATION \(text)")
-        violations.append(text)
+        // What holds all the time is violated many times.
+        if violations.isEmpty { violations.append(text) }
     }
 
     var running: [Machine] { machines.filter { $0.hasStarted && $0.broker != nil } }
