@@ -36,7 +36,9 @@ enum ListConfigResourcesHandler {
         case .topic: image.topicIds.keys.sorted()
         case .broker, .brokerLogger: image.brokers.keys.sorted().map(\.description)
         case .group, .clientMetrics:
-            image.configurations.keys.filter { $0.kind == kind && !DefinitionShard.isOne($0.name) && $0.name != BalanceLedger.group }.map(\.name).sorted()
+            image.configurations.keys.filter {
+                $0.kind == kind && !DefinitionShard.isOne($0.name) && $0.name != BalanceLedger.group
+            }.map(\.name).sorted()
         }
     }
 }

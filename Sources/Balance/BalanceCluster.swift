@@ -60,6 +60,8 @@ package struct BalancePartition: Sendable {
     package var leader: NodeId
     package var adding: [NodeId] = []
     package var removing: [NodeId] = []
+    /// Whether a replica that is added lies in a log directory that is offline.
+    package var hasFailedCopy = false
     /// The size of one replica.
     package var bytes = 0
     /// Bytes a second that clients write and read.

@@ -34,7 +34,8 @@ package struct MoveHistory: Equatable, Sendable {
     }
 
     var text: String {
-        "\(time.milliseconds) \(brokers.list) \(hasMovedLeader ? 1 : 0)" + (copy.map { " \($0.from) \($0.to) \($0.reason.rawValue)" } ?? "")
+        "\(time.milliseconds) \(brokers.list) \(hasMovedLeader ? 1 : 0)"
+            + (copy.map { " \($0.from) \($0.to) \($0.reason.rawValue)" } ?? "")
     }
 
     /// Returns the copy if it is the reassignment that adds and removes these replicas.

@@ -16,7 +16,8 @@ extension BalanceReport {
         func fields(_ load: Load) -> [String] { [load.bytes, load.replicas, load.leaders, load.traffic].map { "\($0)" } }
         func fields(_ move: BalanceMove) -> [String] {
             [
-                move.partition.topic, "\(move.partition.partition)", move.kind.rawValue, "\(move.from)", "\(move.to)", move.reason.rawValue,
+                move.partition.topic, "\(move.partition.partition)", move.kind.rawValue, "\(move.from)", "\(move.to)",
+                move.reason.rawValue,
                 "\(move.bytes)", move.explanation,
             ]
         }
@@ -24,9 +25,12 @@ extension BalanceReport {
             let rack = String((broker.rack ?? "").unicodeScalars.prefix(255))
             return ["\(broker.id)", broker.state, "\(broker.capacity)"] + fields(broker.now) + fields(broker.planned) + [rack]
         }
-        let head: Entry = ("state", [mode.rawValue, state.rawValue, "\(bytesPerSecond)", isPartial ? "1" : "0", "\(obstacleCount)", reason])
+        let head: Entry = (
+            "state", [mode.rawValue, state.rawValue, "\(bytesPerSecond)", isPartial ? "1" : "0", "\(obstacleCount)", reason]
+        )
         let stuck = obstacles.map { [$0.partition.topic, "\($0.partition.partition)", $0.reason] }
-        return [head] + numbered("broker", brokers.map(fields)) + numbered("copy", copies.map(fields)) + numbered("move", moves.map(fields))
+        return [head] + numbered("broker", brokers.map(fields)) + numbered("copy", copies.map(fields))
+            + numbered("move", moves.map(fields))
             + numbered("obstacle", stuck)
     }
 

@@ -86,7 +86,8 @@ package struct BalanceReport: Equatable, Sendable {
         brokers = planner.brokers.map { broker in
             Broker(
                 id: broker.id, state: broker.stateName, capacity: broker.given.capacity, now: loads[broker.id] ?? Load(),
-                planned: Load(bytes: broker.bytes, replicas: broker.replicaCount, leaders: broker.leaderCount, traffic: broker.traffic),
+                planned: Load(
+                    bytes: broker.bytes, replicas: broker.replicaCount, leaders: broker.leaderCount, traffic: broker.traffic),
                 rack: broker.given.rack)
         }
     }

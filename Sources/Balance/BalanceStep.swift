@@ -55,13 +55,18 @@ package struct BalanceStep: Sendable {
         let leaderMoves = due.filter { $0.move.kind == .leader }
         guard leaderMoves.isEmpty else { return Array(leaderMoves.prefix(cluster.settings.movesMax)) }
         let wanted = Set((due + running).map(\.id))
-        let leaders = Dictionary(uniqueKeysWithValues: cluster.partitions.filter { wanted.contains($0.id) }.map { ($0.id, $0.leader) })
-        var copies = running
+        let leaders = Dictionary(
+            uniqueKeysWithValues: cluster.partitions.filter { wanted.contains($0.id) }.map { ($0.id, $0.leader) })
+        // A copy without a leader stands still.
+        let active = running.filter { leaders[$0.id] != NodeId.none }
+        var copies = active
         for planned in due where copies.count < cluster.settings.movesMax {
-            guard !copies.contains(where: { leaders[$0.id] == leaders[planned.id] && $0.move.to != planned.move.to }) else { continue }
+            guard !copies.contains(where: { leaders[$0.id] == leaders[planned.id] && $0.move.to != planned.move.to }) else {
+                continue
+            }
             copies.append(planned)
         }
-        return Array(copies.dropFirst(running.count))
+        return Array(copies.dropFirst(active.count))
     }
 
     private static func cancellation(of copy: PlannedMove, _ planner: Planner) -> PlannedMove? {
@@ -69,6 +74,8 @@ package struct BalanceStep: Sendable {
         var cancelled = copy
         if target.isLost {
             cancelled.move.explanation = "broker \(target.id) is lost"
+        } else if planner.partitions.contains(where: { $0.given.hasFailedCopy && $0.given.id == copy.id }) {
+            cancelled.move.explanation = "its log directory on broker \(target.id) is offline"
         } else if target.given.drain == .replicas || target.given.isCordoned {
             cancelled.move.explanation = "broker \(target.id) takes no more replicas"
         } else if target.given.capacity > 0, target.bytes > target.given.usable - target.given.capacity / 20 {
@@ -101,7 +108,8 @@ extension BalanceCluster {
         partitions.compactMap { partition in
             guard let copy = runningCopy(of: partition) else { return nil }
             let move = BalanceMove(
-                partition: partition.name, kind: .replica, from: copy.from, to: copy.to, reason: copy.reason, bytes: partition.bytes,
+                partition: partition.name, kind: .replica, from: copy.from, to: copy.to, reason: copy.reason,
+                bytes: partition.bytes,
                 explanation: "is being copied")
             let former = partition.replicas.filter { $0 != copy.from }.map { $0 == copy.to ? copy.from : $0 }
             return PlannedMove(move: move, id: partition.id, replicas: former, isDue: false, changesLeader: false)
@@ -115,7 +123,9 @@ extension BalanceCluster {
             switch broker.state {
             case .stopping: return "broker \(broker.id) stops"
             case .down where !isLost(broker) && partitions.contains { $0.replicas.contains(broker.id) }:
-                let limit = settings.replaceAfter.map { "; others get its replicas when it has been down for \(TimeExpression.text($0))" }
+                let limit = settings.replaceAfter.map {
+                    "; others get its replicas when it has been down for \(TimeExpression.text($0))"
+                }
                 return "broker \(broker.id) is down" + (limit ?? "")
             case .down, .serving: continue
             }

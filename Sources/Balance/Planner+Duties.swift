@@ -52,7 +52,8 @@ extension Planner {
                 guard partition.leader != brokers[first].id else { continue }
                 let isDrained = brokers.contains { $0.id == partition.leader && !$0.mayLead }
                 guard isDrained || !partitions[index].isExcluded else { continue }
-                moveLeader(index, from: partition.leader, to: first, .preferred, "broker \(brokers[first].id) is the preferred leader")
+                moveLeader(
+                    index, from: partition.leader, to: first, .preferred, "broker \(brokers[first].id) is the preferred leader")
                 continue
             }
             let explanation = "broker \(brokers[first].id) is drained"
@@ -77,7 +78,8 @@ extension Planner {
                     rackMates(index, of: $0, replacing: source) < mates && mayMove(index, from: source, to: $0)
                 }
                 guard let target = best(of: better, for: index, replacing: source) else { continue }
-                moveReplica(index, from: source, to: target, .rack, "\(mates + 1) replicas are in the rack of broker \(brokers[source].id)")
+                moveReplica(
+                    index, from: source, to: target, .rack, "\(mates + 1) replicas are in the rack of broker \(brokers[source].id)")
             }
         }
     }

@@ -44,7 +44,8 @@ extension Planner {
         var measure = given
         guard measure.members.count > 1 else { return }
         measure.average =
-            given.members.reduce(0) { $0 + level($1, given) * capacity($1, given) } / given.members.reduce(0) { $0 + capacity($1, given) }
+            given.members.reduce(0) { $0 + level($1, given) * capacity($1, given) }
+            / given.members.reduce(0) { $0 + capacity($1, given) }
         measure.margin = measure.average * tolerance
         // A broker that has nothing to give is not asked again before all others have nothing, too.
         var (exhausted, countBefore) = (Set<Int>(), moves.count)
@@ -69,7 +70,9 @@ extension Planner {
                 let explanation = "broker \(from.id) leads \(from.leaderText), broker \(to.id) leads \(to.leaderText)"
                 moveLeader(index, from: from.id, to: target, .load, explanation)
             } else {
-                moveReplica(index, from: source, to: target, .disk, "broker \(from.id) has \(from.diskText), broker \(to.id) has \(to.diskText)")
+                moveReplica(
+                    index, from: source, to: target, .disk,
+                    "broker \(from.id) is \(from.diskText) replicas, broker \(to.id) is \(to.diskText)")
             }
             return true
         }
@@ -87,12 +90,15 @@ extension Planner {
         let useful = equalizing / Double(4 * max(1, brokers[source].replicaCount))...equalizing * 1.5
         var best: (index: Int, score: Double)?
         for index in brokers[source].partitions {
-            let amount = Double(measure.kind == .leader ? partitions[index].given.traffic : partitions[index].given.bytes) + measure.base
+            let amount =
+                Double(measure.kind == .leader ? partitions[index].given.traffic : partitions[index].given.bytes) + measure.base
             guard useful.contains(amount) else { continue }
             let leads = partitions[index].replicas[0] == source
             // A follower moves without disturbing clients.
             let score = -abs(amount - ideal) - (leads && measure.kind == .replica ? amount / 2 : 0)
-            guard best.map({ score > $0.score }) ?? true, isPossible(measure.kind, index, from: source, to: target) else { continue }
+            guard best.map({ score > $0.score }) ?? true, isPossible(measure.kind, index, from: source, to: target) else {
+                continue
+            }
             best = (index, score)
         }
         return best?.index
@@ -101,12 +107,13 @@ extension Planner {
     private func isPossible(_ kind: BalanceMove.Kind, _ index: Int, from source: Int, to target: Int) -> Bool {
         let partition = partitions[index]
         guard kind == .leader else { return partition.replicas.contains(source) && mayMove(index, from: source, to: target) }
-        return partition.isFree && !partition.hasMovedLeader && partition.replicas[0] == source && partition.replicas.contains(target)
+        return partition.isFree && !partition.hasMovedLeader && partition.replicas[0] == source
+            && partition.replicas.contains(target)
     }
 }
 
 extension Planner.Broker {
-    fileprivate var leaderText: String { "\(leaderCount) with \(traffic / 1000) kB/s" }
+    fileprivate var leaderText: String { "\(leaderCount) partitions with \(traffic / 1024) KiB/s" }
 
-    fileprivate var diskText: String { "\(replicaCount) in \(BalanceReport.percent(bytes, of: given.capacity)) of its room" }
+    fileprivate var diskText: String { "\(BalanceReport.percent(bytes, of: given.capacity)) full with \(replicaCount)" }
 }

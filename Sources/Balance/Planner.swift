@@ -109,13 +109,15 @@ struct Planner {
         let partition = partitions[index]
         guard partition.isFree, !partition.visited.contains(source), !partition.visited.contains(target) else { return false }
         guard partition.replicas[0] != source || !partition.hasMovedLeader else { return false }
-        return canTake(index, target) && rackMates(index, of: target, replacing: source) <= rackMates(index, of: source, replacing: source)
+        return canTake(index, target)
+            && rackMates(index, of: target, replacing: source) <= rackMates(index, of: source, replacing: source)
     }
 
     // MARK: Moves
 
     /// `former` is the broker that leads now.
-    mutating func moveLeader(_ index: Int, from former: NodeId, to target: Int, _ reason: BalanceMove.Reason, _ explanation: String) {
+    mutating func moveLeader(_ index: Int, from former: NodeId, to target: Int, _ reason: BalanceMove.Reason, _ explanation: String)
+    {
         let others = partitions[index].replicas.filter { $0 != target }
         let move = BalanceMove(
             partition: partitions[index].given.name, kind: .leader, from: former, to: brokers[target].id, reason: reason, bytes: 0,

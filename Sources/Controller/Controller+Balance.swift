@@ -21,9 +21,11 @@ extension Controller {
         let settings = image.balanceSettings(node)
         let brokers = image.brokersAndOwners.map { balanceBroker($0, loads, limit: limits[$0], settings, now) }
         var cluster = BalanceCluster(settings, brokers: brokers, partitions: balancePartitions(loads))
-        (cluster.ledger, cluster.now, cluster.awaitedNodes) = (BalanceLedger(image.balanceEntries), wallClock, featureGaps[.balance]?.end)
+        (cluster.ledger, cluster.now, cluster.awaitedNodes) = (
+            BalanceLedger(image.balanceEntries), wallClock, featureGaps[.balance]?.end
+        )
         var decision = BalanceDecision(step: BalanceStep(cluster), image: image)
-        guard settings.mode == .on else { return decision }
+        guard settings.mode == .on || !image.balanceEntries.isEmpty else { return decision }
         let step = decision.step
         decision.records = step.starts.compactMap(startRecord) + step.cancellations.compactMap(cancellationRecord)
         // Voters of Apache Kafka would forget the ledger.
@@ -41,7 +43,8 @@ extension Controller {
     /// Whether the brokers and their settings are those of `other`.
     package func hasSameBrokers(as other: ClusterImage) -> Bool {
         let names = [""] + image.brokers.keys.map(\.description)
-        return image.brokers == other.brokers && names.allSatisfy { image.configuration(.broker, $0) == other.configuration(.broker, $0) }
+        return image.brokers == other.brokers
+            && names.allSatisfy { image.configuration(.broker, $0) == other.configuration(.broker, $0) }
     }
 
     /// Returns the records that remove the ledger of a balance that is off; none while its copies go on.
@@ -58,7 +61,8 @@ extension Controller {
         }
         if key == BalanceSettings.modeKey, BalanceSettings.Mode(setting: value) != .off, let gap = featureGaps[.balance] {
             throw ApiError(
-                .invalidConfig, "\(key) must be off until \(gap.end): not all nodes would report their load and throttle the copies.")
+                .invalidConfig,
+                "\(key) must be off until \(gap.end): not all nodes would report their load and throttle the copies.")
         }
     }
 
@@ -84,8 +88,10 @@ extension Controller {
         image.topics.values.sorted { $0.name < $1.name }.flatMap { topic in
             topic.sortedPartitions.map { index, known in
                 let id = TopicIdPartition(topic.id, index)
-                var partition = BalancePartition(id, topic: topic.name, replicas: known.replicas, inSync: known.inSync, leader: known.leader)
+                var partition = BalancePartition(
+                    id, topic: topic.name, replicas: known.replicas, inSync: known.inSync, leader: known.leader)
                 (partition.adding, partition.removing, partition.traffic) = (known.adding, known.removing, loads.traffic[id] ?? 0)
+                partition.hasFailedCopy = known.adding.contains { image.brokers[$0]?.isOnline(known.directory(of: $0)) == false }
                 // The report of a new replica may be from before it was complete. That of a broker which is down is old.
                 let current = known.inSync.isEmpty ? known.replicas : known.inSync
                 partition.bytes = current.compactMap { loads.reports[$0]?.sizes[id] }.max() ?? 0

@@ -11,7 +11,9 @@ extension MetricTable {
             guard let report = sample.balanceReport else { return [LabeledValue<Bool>]() }
             return BalanceReport.State.allCases.dropFirst().map { LabeledValue($0.rawValue, value: $0 == report.state) }
         },
-        .gauge("martlet_balance_planned_moves", "Moves in the plan of the balance that have not begun.") { $0.balanceReport?.moves.count },
+        .gauge("martlet_balance_planned_moves", "Moves in the plan of the balance that have not begun.") {
+            $0.balanceReport?.moves.count
+        },
         .gauge("martlet_balance_copies", "Replicas that the balance copies now.") { $0.balanceReport?.copies.count },
         .gauge("martlet_balance_planned_bytes", "Bytes of the copies in progress and in the plan of the balance.") {
             $0.balanceReport?.bytesToCopy
@@ -19,7 +21,8 @@ extension MetricTable {
         .gauge("martlet_balance_impossible_moves", "Replicas and leaders that must leave a lost or drained broker, and cannot.") {
             $0.balanceReport?.obstacleCount
         },
-        .gauge("martlet_balance_disk_use_ratio", by: "broker", help: "The part of its capacity that the replicas of a broker take.") {
+        .gauge("martlet_balance_disk_use_ratio", by: "broker", help: "The part of its capacity that the replicas of a broker take.")
+        {
             let known = ($0.balanceReport?.brokers ?? []).filter { $0.capacity > 0 }
             return known.map { LabeledValue("\($0.id)", value: Double($0.now.bytes) / Double($0.capacity)) }
         },

@@ -15,8 +15,10 @@ import Synchronization
 import WireProtocol
 
 package enum MetricTable {
-    private static let all = [traffic, requests, logs, folders, replication, cluster, balance, groups, shares, delays, amqp, process]
-        .flatMap(\.self)
+    private static let all = [
+        traffic, requests, logs, folders, replication, cluster, balance, groups, shares, delays, amqp, process,
+    ]
+    .flatMap(\.self)
 
     /// Returns all metrics of `sample`, sorted by name. One without values is left out.
     package static func families(_ sample: NodeSample) -> [MetricFamily] { families(all, sample) }

@@ -35,7 +35,9 @@ import Testing
         model.expectNoRepetition()
     }
 
-    @Test(arguments: seeds) func `a lost broker is replaced, a drained one empties, and each partition keeps its replicas`(seed: UInt64) {
+    @Test(arguments: seeds) func `a lost broker is replaced, a drained one empties, and each partition keeps its replicas`(
+        seed: UInt64
+    ) {
         var model = ModelCluster(seed: seed)
         model.cluster.partitions = model.cluster.partitions.map { partition in
             var partition = partition
@@ -64,7 +66,10 @@ import Testing
             ("until node 9 is upgraded", { $0.cluster.awaitedNodes = "node 9 is upgraded" }),
             ("t-\(index) has no leader", { $0.cluster.partitions[index].leader = .none }),
             ("t-\(index) lacks the replica", { $0.cluster.partitions[index].inSync.removeLast() }),
-            ("somebody else reassigns t-\(index)", { $0.cluster.partitions[index].removing = [$0.cluster.partitions[index].leader] }),
+            (
+                "somebody else reassigns t-\(index)",
+                { $0.cluster.partitions[index].removing = [$0.cluster.partitions[index].leader] }
+            ),
         ]
         for (reason, cause) in illnesses {
             var model = well
@@ -81,7 +86,8 @@ import Testing
         let carriedOut = BalanceStep(model.cluster)
         model.cluster.settings.mode = .suggest
         let suggested = BalanceStep(model.cluster)
-        #expect(suggested.starts.isEmpty && suggested.report.state == .suggesting && suggested.report.moves == carriedOut.report.moves)
+        #expect(
+            suggested.starts.isEmpty && suggested.report.state == .suggesting && suggested.report.moves == carriedOut.report.moves)
         #expect(carriedOut.starts.first?.move == suggested.report.moves.first)
         #expect(BalanceReport(suggested.report.entries.reversed()) == suggested.report)
     }

@@ -17,7 +17,7 @@ import Testing
         let report = model.report
         #expect(report.bytesToCopy == 6 * ModelCluster.gigabyte && report.leastTime == .seconds(6 * 32))
         #expect(report.brokers.map(\.now.replicas) == [8, 8, 8, 0] && report.brokers.map(\.planned.replicas) == [6, 6, 6, 6])
-        #expect(report.moves.first?.explanation == "broker 3 has 8 in 8.0% of its room, broker 4 has 0 in 0.0% of its room")
+        #expect(report.moves.first?.explanation == "broker 3 is 8.0% full with 8 replicas, broker 4 is 0.0% full with 0")
         model.run()
         #expect(model.moves.count { $0.kind == .replica } == 6 && (1...4).allSatisfy { model.leaderCount(on: $0) == 3 })
     }
@@ -111,7 +111,8 @@ import Testing
 
     @Test func `a copy to a broker that is lost, drained or full is cancelled`() {
         let changes: [(inout ModelCluster) -> Void] = [
-            { $0.stop(4, for: .seconds(600)) }, { $0[broker: 4].drain = .replicas }, { $0[broker: 4].usable = 5 * ModelCluster.gigabyte },
+            { $0.stop(4, for: .seconds(600)) }, { $0[broker: 4].drain = .replicas },
+            { $0[broker: 4].usable = 5 * ModelCluster.gigabyte },
         ]
         for change in changes {
             var model = Self.grown()
@@ -123,6 +124,13 @@ import Testing
             model.run()
             #expect(model.replicaCount(on: 4) == 0 && model.cluster.partitions.allSatisfy { $0.inSync.count == 2 })
         }
+    }
+
+    @Test func `a copy in a log directory that has failed is cancelled`() throws {
+        var model = Self.grown()
+        let id = try #require(model.step().starts.first).id
+        model.cluster.partitions[Int(id.partition)].hasFailedCopy = true
+        #expect(model.step().cancellations.map(\.id) == [id])
     }
 
     @Test func `a copy that an operator has cancelled does not begin again before the time is over`() {

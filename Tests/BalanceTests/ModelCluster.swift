@@ -30,7 +30,9 @@ struct ModelCluster {
         for _ in 0..<count * 12 {
             let replicas = Array(Array(1...Int32(count)).shuffled(using: &random).prefix(Int.random(in: 1...3, using: &random)))
             let size = Int.random(in: 0...4, using: &random) * Int.random(in: 0...5 * ModelCluster.gigabyte, using: &random)
-            add(replicas, bytes: size, traffic: Int.random(in: 0...3, using: &random) * Int.random(in: 0...1_000_000, using: &random))
+            add(
+                replicas, bytes: size,
+                traffic: Int.random(in: 0...3, using: &random) * Int.random(in: 0...1_000_000, using: &random))
         }
     }
 
@@ -96,7 +98,9 @@ struct ModelCluster {
         cluster.now.milliseconds += 1000
         let copies = cluster.partitions.filter(\.isReassigned)
         #expect(step.starts.isEmpty || copies.count <= cluster.settings.movesMax)
-        #expect(step.starts.isEmpty || Dictionary(grouping: copies, by: \.leader).values.allSatisfy { Set($0.map(\.adding)).count == 1 })
+        #expect(
+            step.starts.isEmpty || Dictionary(grouping: copies, by: \.leader).values.allSatisfy { Set($0.map(\.adding)).count == 1 }
+        )
         return step
     }
 
@@ -107,7 +111,8 @@ struct ModelCluster {
         #expect(!before.isReassigned && Set(planned.replicas).count == before.replicas.count, "\(move)")
         #expect(self[broker: move.to.rawValue].state == .serving, "\(move)")
         guard move.kind == .replica else {
-            #expect(Set(planned.replicas) == Set(before.replicas) && planned.replicas[0] == move.to && before.inSync.contains(move.to))
+            #expect(
+                Set(planned.replicas) == Set(before.replicas) && planned.replicas[0] == move.to && before.inSync.contains(move.to))
             (cluster.partitions[index].replicas, cluster.partitions[index].leader) = (planned.replicas, move.to)
             return
         }

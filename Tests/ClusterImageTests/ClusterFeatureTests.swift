@@ -66,7 +66,8 @@ import WireProtocol
             #expect(found[feature]?.end == "nodes 2, 7 of Apache Kafka vote no more")
         }
         let withoutVotes = gaps(mixed, voters: [1], [2: .kafka, 7: .kafka])
-        #expect(withoutVotes.certain.map(\.feature) == [.delaysAndIds, .balance] && withoutVotes[.delaysAndIds]?.foreign == [NodeId(2)])
+        #expect(
+            withoutVotes.certain.map(\.feature) == [.delaysAndIds, .balance] && withoutVotes[.delaysAndIds]?.foreign == [NodeId(2)])
     }
 
     @Test func `a node that has not been asked yet makes clients wait, one that cannot be reached does not`() {

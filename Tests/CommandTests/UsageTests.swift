@@ -21,7 +21,7 @@ import Testing
             ["offsets"], ["log"], ["log", "verify"], ["log", "repair"], ["config"], ["config", "check"], ["storage"],
             ["storage", "random-uuid"], ["storage", "format"],
             ["cluster"], ["cluster", "status"], ["cluster", "health"], ["cluster", "nodes"], ["cluster", "quorum"],
-            ["cluster", "reassign"], ["cluster", "elect"], ["cluster", "drain"], ["cluster", "decommission"],
+            ["cluster", "balance"], ["cluster", "reassign"], ["cluster", "elect"], ["cluster", "drain"], ["cluster", "decommission"],
             ["protocol"], ["completion"], ["doctor"], ["bench", "produce"], ["bench", "consume"], ["topic", "grep"],
             ["topic", "export"], ["topic", "import"], ["queue", "declare"], ["queue", "bind"], ["queue", "move"],
             ["exchange", "declare"], ["exchange", "publish"], ["amqp", "import"], ["amqp", "user", "set"], ["amqp", "close"],

@@ -17,14 +17,19 @@ extension Admin {
 
     /// Asks one broker after the other. `failure` is what an earlier one has said, unless it does not know the balance.
     private func describeBalance(
-        at brokers: ArraySlice<NodeId>, failure: ClientError? = nil, _ completion: @escaping (Result<BalanceReport?, ClientError>) -> Void
+        at brokers: ArraySlice<NodeId>, failure: ClientError? = nil,
+        _ completion: @escaping (Result<BalanceReport?, ClientError>) -> Void
     ) {
         guard let broker = brokers.first else { return completion(failure.map { .failure($0) } ?? .success(nil)) }
         describeConfigs(.balance(broker)) { result in
             switch result {
             case .success(let entries):
-                let fields = entries.map { ($0.name, ($0.value ?? "").split(separator: "\t", omittingEmptySubsequences: false).map(String.init)) }
-                guard let report = BalanceReport(fields) else { return describeBalance(at: brokers.dropFirst(), failure: failure, completion) }
+                let fields = entries.map {
+                    ($0.name, ($0.value ?? "").split(separator: "\t", omittingEmptySubsequences: false).map(String.init))
+                }
+                guard let report = BalanceReport(fields) else {
+                    return describeBalance(at: brokers.dropFirst(), failure: failure, completion)
+                }
                 completion(.success(report))
             case .failure(let error) where error.isMissingRight: completion(.failure(error))
             case .failure(.refused(.invalidRequest, _)), .failure(.refused(.unknownServerError, _)):
@@ -41,7 +46,8 @@ extension BalanceReport {
         switch state {
         case .off: "the balance is off" + (reason.isEmpty ? "" : ": \(reason)")
         case .paused: "the balance is paused: \(reason)"
-        case .balanced: obstacleCount > 0 ? "the balance cannot make the moves that are needed" : "no move would improve the balance"
+        case .balanced:
+            obstacleCount > 0 ? "the balance cannot make the moves that are needed" : "no move would improve the balance"
         case .suggesting: "the balance suggests \(plannedText); nothing moves until martlet.balance is on"
         case .moving: "the balance copies \(counted(copies.count, "replica")) now, and plans \(plannedText)"
         }
@@ -50,6 +56,7 @@ extension BalanceReport {
     private var plannedText: String {
         let leaders = moves.count { $0.kind == .leader }
         guard !moves.isEmpty else { return "no further move" }
-        return "to move \(counted(leaders, "leader")) and \(counted(moves.count - leaders, "replica"))" + (isPartial ? " at first" : "")
+        return "to move \(counted(leaders, "leader")) and \(counted(moves.count - leaders, "replica"))"
+            + (isPartial ? " at first" : "")
     }
 }

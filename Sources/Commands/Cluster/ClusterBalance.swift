@@ -15,7 +15,8 @@ enum ClusterBalance {
         options: [CommandSpec.outputOption, CommandSpec.headersOption],
         examples: [
             ("martlet cluster set martlet.balance=suggest", "let the controller measure and plan"),
-            ("martlet cluster balance", "print the plan"), ("martlet cluster set martlet.balance=on", "carry it out, and keep the balance"),
+            ("martlet cluster balance", "print the plan"),
+            ("martlet cluster set martlet.balance=on", "carry it out, and keep the balance"),
         ],
         run: run)
 
@@ -25,7 +26,8 @@ enum ClusterBalance {
         let session = try Session(arguments)
         let found: BalanceReport? = try session.admin { $0.describeBalance(completion: $1) }
         guard let report = found else {
-            throw Failure("no broker knows the balance: they run Apache Kafka or an older release; martlet cluster reassign moves partitions")
+            throw Failure(
+                "no broker knows the balance: they run Apache Kafka or an older release; martlet cluster reassign moves partitions")
         }
         if wantsJson { try json(report).print() } else { try print(report, arguments) }
         return 0
@@ -63,7 +65,8 @@ enum ClusterBalance {
             }
             return [
                 "\(broker.id)", broker.rack ?? "-", broker.state, broker.capacity > 0 ? size(broker.capacity) : "-",
-                change { BalanceReport.percent($0.bytes, of: broker.capacity) }, change { "\($0.replicas)" }, change { "\($0.leaders)" },
+                change { BalanceReport.percent($0.bytes, of: broker.capacity) }, change { "\($0.replicas)" },
+                change { "\($0.leaders)" },
                 change { size($0.traffic) + "/s" },
             ]
         }
@@ -96,13 +99,16 @@ enum ClusterBalance {
         }
         let brokers = report.brokers.map { broker in
             Json.object([
-                ("node", .int(broker.id.rawValue)), ("rack", broker.rack.map(Json.string) ?? .null), ("state", .string(broker.state)),
+                ("node", .int(broker.id.rawValue)), ("rack", broker.rack.map(Json.string) ?? .null),
+                ("state", .string(broker.state)),
                 ("capacity", broker.capacity > 0 ? number(broker.capacity) : .null), ("now", load(broker.now)),
                 ("planned", load(broker.planned)),
             ])
         }
         let stuck = report.obstacles.map {
-            Json.object([("topic", .string($0.partition.topic)), ("partition", .int($0.partition.partition)), ("reason", .string($0.reason))])
+            Json.object([
+                ("topic", .string($0.partition.topic)), ("partition", .int($0.partition.partition)), ("reason", .string($0.reason)),
+            ])
         }
         let cost = Json.object([
             ("bytes", number(report.bytesToCopy)), ("bytesPerSecond", number(report.bytesPerSecond)),
@@ -111,14 +117,16 @@ enum ClusterBalance {
         return .object([
             ("mode", .string(report.mode.rawValue)), ("state", .string(report.state.rawValue)),
             ("reason", report.reason.isEmpty ? .null : .string(report.reason)), ("brokers", .array(brokers)),
-            ("copies", .array(report.copies.map(json))), ("moves", .array(report.moves.map(json))), ("partial", .bool(report.isPartial)),
+            ("copies", .array(report.copies.map(json))), ("moves", .array(report.moves.map(json))),
+            ("partial", .bool(report.isPartial)),
             ("stuck", .array(stuck)), ("stuckCount", number(report.obstacleCount)), ("cost", cost),
         ])
     }
 
     private static func json(_ move: BalanceMove) -> Json {
         .object([
-            ("topic", .string(move.partition.topic)), ("partition", .int(move.partition.partition)), ("kind", .string(move.kind.rawValue)),
+            ("topic", .string(move.partition.topic)), ("partition", .int(move.partition.partition)),
+            ("kind", .string(move.kind.rawValue)),
             ("from", .int(move.from.rawValue)), ("to", .int(move.to.rawValue)), ("bytes", number(move.bytes)),
             ("reason", .string(move.reason.rawValue)), ("explanation", .string(move.explanation)),
         ])

@@ -72,7 +72,11 @@ enum ClusterDrain {
     private static func keepDrained(_ broker: NodeId, of drain: BalanceBroker.Drain, _ session: Session) throws {
         let report: Result<BalanceReport?, ClientError> = session.result { $0.describeBalance(completion: $1) }
         guard let mode = (try? report.get())?.mode, mode != .off else { return }
-        try alter(broker, ConfigChange(drainKey, .set, drain.rawValue), by: .any, session)
+        do {
+            try alter(broker, ConfigChange(drainKey, .set, drain.rawValue), by: .any, session)
+        } catch {
+            throw Failure("nothing was changed: the balance would undo it, since \(drainKey) cannot be set: \(error)")
+        }
         session.printDiagnostic("the balance keeps \(drain.rawValue) away from broker \(broker) from now on; --cancel reverts this")
     }
 

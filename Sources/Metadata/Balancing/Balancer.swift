@@ -39,7 +39,8 @@ final class Balancer {
     init(_ driver: MetadataDriver) {
         self.driver = driver
         image = driver.controller.image
-        status = BalanceStatus(report: BalanceReport(image.balanceSettings(driver.node), reason: "the controller makes its first plan"))
+        status = BalanceStatus(
+            report: BalanceReport(image.balanceSettings(driver.node), reason: "the controller makes its first plan"))
         loads.recordBrokers(of: image, at: driver.loop.now)
         decideSoon()
     }
@@ -97,7 +98,8 @@ final class Balancer {
         driver.append(decision.records) { [self] failure in
             guard !isClosed else { return }
             if let failure {
-                driver.logger.warning("controller", "the balance cannot begin its moves; it tries again", [("reason", "\(failure)")])
+                driver.logger.warning(
+                    "controller", "the balance cannot begin its moves; it tries again", [("reason", "\(failure)")])
             } else {
                 record(step)
             }
@@ -143,7 +145,8 @@ final class Balancer {
         let known = before.brokers.filter { $0.state == "lost" }.map(\.id)
         for broker in report.brokers where broker.state == "lost" && broker.now.replicas > 0 && !known.contains(broker.id) {
             logger.warning(
-                "controller", "a broker has been down for martlet.balance.replace.after.ms; the balance plans to replace its replicas",
+                "controller",
+                "a broker has been down for martlet.balance.replace.after.ms; the balance plans to replace its replicas",
                 [("broker", "\(broker.id)"), ("replicas", "\(broker.now.replicas)")])
         }
         if let first = report.obstacles.first, before.obstacles.isEmpty {
@@ -154,7 +157,9 @@ final class Balancer {
         guard report.state != before.state || report.reason != before.reason else { return }
         let cost = [("moves", "\(report.moves.count)"), ("bytes", "\(report.bytesToCopy)")]
         switch report.state {
-        case .paused: logger.info("controller", "the balance is paused", [("reason", report.reason)], atMostEvery: .seconds(10))
+        case .paused where before.state == .paused:
+            logger.info("controller", "the balance stays paused", [("reason", report.reason)], atMostEvery: .seconds(10))
+        case .paused: logger.info("controller", "the balance is paused", [("reason", report.reason)])
         case .balanced: logger.info("controller", "the balance has nothing to move")
         case .suggesting: logger.info("controller", "the balance suggests moves; martlet cluster balance prints them", cost)
         case .moving: logger.info("controller", "the balance carries out a plan", cost)

@@ -32,7 +32,9 @@ extension DescribeConfigsResponse.DescribeConfigsResult {
             ($0.resourceType, $0.resourceName) = (DescribeConfigsRequest.balanceType, name)
             $0.configs = report.entries.map { name, fields in
                 let value = fields.map { $0.replacing("\t", with: " ") }.joined(separator: "\t")
-                return DescribeConfigsResponse.DescribeConfigsResourceResult { ($0.name, $0.value, $0.readOnly) = (name, value, true) }
+                return DescribeConfigsResponse.DescribeConfigsResourceResult {
+                    ($0.name, $0.value, $0.readOnly) = (name, value, true)
+                }
             }
         }
     }

@@ -4,7 +4,6 @@
 // Replicas with the same leader share its fetchers (`num.replica.fetchers`), and each fetcher belongs to one loop. Copies of the
 // balance have fetchers of their own, so that no record that a producer waits for is sent behind them. Owner: the loop.
 
-import Balance
 import Basics
 import ClusterImage
 import Configuration
@@ -57,7 +56,7 @@ package final class ReplicaFetchers {
             }
             for (index, entry) in wanted.sorted(by: { $0.key < $1.key }) {
                 // The balance moves partitions while producers write to them.
-                if former[index] != entry.key, !entry.key.isForBalance, isBalanced(view.image) {
+                if former[index] != entry.key, !entry.key.isForBalance, view.image.wasMovedByBalance(TopicIdPartition(id, index)) {
                     fetchers[entry.key]?.interruptParkedFetch()
                 }
                 fetcher(entry.key).follow(
@@ -67,15 +66,14 @@ package final class ReplicaFetchers {
         }
     }
 
-    private func isBalanced(_ image: ClusterImage) -> Bool { image.balanceMode(service.node.configuration) == .on }
-
     private func followed(_ topic: TopicView, _ image: ClusterImage) -> [Int32: FollowedReplica] {
         var found: [Int32: FollowedReplica] = [:]
         for (index, replica) in topic.replicas {
             guard let partition = topic.image.partitions[index], partition.leader != .none,
                 partition.leader != service.node.nodeId
             else { continue }
-            let isCopy = !partition.adding.isEmpty && image.balanceTarget(of: TopicIdPartition(topic.id, index)) == service.node.nodeId
+            let isCopy =
+                !partition.adding.isEmpty && image.balanceTarget(of: TopicIdPartition(topic.id, index)) == service.node.nodeId
             let key = Key(leader: partition.leader, number: Int(index) % perLeader, isForBalance: isCopy)
             guard (Int(key.leader.rawValue) + key.number) % service.node.environment.loops.count == loop.index else { continue }
             found[index] = FollowedReplica(

@@ -82,6 +82,8 @@ final class BalanceOracle {
         growth[machine.name] = ((growth[machine.name] ?? []) + [grown]).suffix(BalanceOracle.window)
         // Each copy may be a piece ahead, and a copy that has just ended gets what producers write.
         let allowed = BalanceWorld.rate / 10 * (BalanceOracle.window + BalanceWorld.movesMax + 1)
-        if let sum = growth[machine.name]?.reduce(0, +), sum > allowed { owner.violate("\(machine.name) has copied \(sum) bytes in 3 s") }
+        if let sum = growth[machine.name]?.reduce(0, +), sum > allowed {
+            owner.violate("\(machine.name) has copied \(sum) bytes in 3 s")
+        }
     }
 }

@@ -71,11 +71,14 @@ final class BalanceProducers {
     private func attempt(_ batch: [UInt8], _ index: Int32, _ thread: Int, _ done: @escaping (Int64) -> Void) {
         let leader = leaders[index] ?? owner.partitions[index]?.leader ?? .none
         leaders[index] = leader
-        let peer = peers[thread][leader] ?? Peer("producer", world, owner.internet, to: SocketAddress(host: "n\(leader)", port: 9092))
+        let peer =
+            peers[thread][leader] ?? Peer("producer", world, owner.internet, to: SocketAddress(host: "n\(leader)", port: 9092))
         peers[thread][leader] = peer
         let data = ProduceRequest.PartitionProduceData { ($0.index, $0.records) = (index, .bytes(ByteSlice(batch))) }
         let request = ProduceRequest {
-            ($0.acks, $0.timeoutMs, $0.topicData) = (-1, 2000, [.init { ($0.name, $0.partitionData) = (BalanceWorld.topic, [data]) }])
+            ($0.acks, $0.timeoutMs, $0.topicData) = (
+                -1, 2000, [.init { ($0.name, $0.partitionData) = (BalanceWorld.topic, [data]) }]
+            )
         }
         peer.loop.enter(after: 0) { [self] in
             peer.whenConnected { _ in
@@ -90,13 +93,17 @@ final class BalanceProducers {
     }
 
     func checkReplicas() {
-        guard world.run(seconds: 60, until: { self.waitingCount == 0 }) else { return owner.violate("a record is never acknowledged") }
+        guard world.run(seconds: 60, until: { self.waitingCount == 0 }) else {
+            return owner.violate("a record is never acknowledged")
+        }
         for (index, partition) in owner.partitions.sorted(by: { $0.key < $1.key }) {
             for id in partition.replicas {
                 let log = owner.machines[Int(id.rawValue) - 1].broker?.replicas.view.topic(BalanceWorld.topic)?.replicas[index]?.log
                 var found: [Int64: Int] = [:]
                 for batch in (try? log?.batches(from: .zero, countMax: 16 << 20)) ?? [] {
-                    guard var reader = try? RecordReader(batch, expansionLimit: .max), let record = try? reader.next() else { continue }
+                    guard var reader = try? RecordReader(batch, expansionLimit: .max), let record = try? reader.next() else {
+                        continue
+                    }
                     found[batch.header.baseOffset.rawValue] = Int(record.key?.string ?? "")
                 }
                 let lost = (acknowledged[index] ?? [:]).count { found[$0.key] != $0.value }

@@ -15,6 +15,8 @@ import Basics
 import Broker
 import ClusterImage
 import Environment
+import Log
+import Replication
 import WireProtocol
 
 package final class BalanceWorld {
@@ -49,16 +51,17 @@ package final class BalanceWorld {
         for (machine, size) in zip(machines, [5, 7, 9, 8, 6, 7]) {
             let capacity = factor * (size * 180_000 + world.number(in: 0...100_000))
             capacities.append(capacity)
-            machine.disk.faults.change(below: "/data") { $0.capacity = capacity }
+            machine.disk.faults.change(below: "/data") { $0.size = capacity }
         }
     }
 
     private static func settings(_ id: Int, hasRacks: Bool) -> [(key: String, value: String)] {
         [
-            ("node.id", "\(id)"), ("cluster.id", "5L6g3nShT-eMCtK--X86sw"), ("process.roles", id <= 3 ? "broker,controller" : "broker"),
+            ("node.id", "\(id)"), ("cluster.id", "5L6g3nShT-eMCtK--X86sw"),
+            ("process.roles", id <= 3 ? "broker,controller" : "broker"),
             ("listeners", "PLAINTEXT://n\(id):9092" + (id <= 3 ? ",CONTROLLER://n\(id):9093" : "")),
             ("controller.listener.names", "CONTROLLER"), ("controller.quorum.voters", "1@n1:9093,2@n2:9093,3@n3:9093"),
-            ("log.retention.check.interval.ms", "1000"), ("log.cleaner.backoff.ms", "15000"), ("log.segment.delete.delay.ms", "500"),
+            ("log.retention.check.interval.ms", "1000"), ("log.cleaner.backoff.ms", "15000"),
             ("martlet.balance.interval.ms", "2000"), ("martlet.balance.bytes.per.second", "\(rate)"),
             ("martlet.balance.moves.max", "\(movesMax)"), ("martlet.balance.replace.after.ms", "\(replaceAfter * 1000)"),
         ] + (hasRacks ? [("broker.rack", "r\(id % 3)")] : [])
@@ -93,7 +96,8 @@ package final class BalanceWorld {
             ($0.name, $0.numPartitions, $0.replicationFactor) = (BalanceWorld.topic, BalanceWorld.partitionCount, Int16(factor))
         }
         guard world.run(seconds: 60, until: { self.running.count == 5 }),
-            ask(CreateTopicsRequest { ($0.timeoutMs, $0.topics) = (10_000, [topic]) }, version: 5)?.topics.first?.errorCode == ErrorCode.none,
+            ask(CreateTopicsRequest { ($0.timeoutMs, $0.topics) = (10_000, [topic]) }, version: 5)?.topics.first?.errorCode
+                == ErrorCode.none,
             producers.fill()
         else { return violate("the cluster has no records") }
         set("martlet.balance", "suggest")
@@ -104,7 +108,9 @@ package final class BalanceWorld {
         producers.latencies = []
         world.pass(seconds: 15)
         calmLatency = producers.percentile99
-        if report?.state != .suggesting || partitions.mapValues(\.replicas) != before { violate("nothing is suggested, or something has moved") }
+        if report?.state != .suggesting || partitions.mapValues(\.replicas) != before {
+            violate("nothing is suggested, or something has moved")
+        }
         oracle.begin()
     }
 
@@ -139,13 +145,21 @@ package final class BalanceWorld {
 
     /// Moves a replica within its rack, slowly by the throttle of KIP-73.
     private func moveByHand() {
-        let candidates = partitions.sorted { $0.key < $1.key }.filter { $1.replicas.contains(NodeId(3)) && !$1.replicas.contains(NodeId(6)) }
-        guard let (index, partition) = candidates.first(where: { $0.value.adding.isEmpty }) else { return violate("nothing to move") }
+        let candidates = partitions.sorted { $0.key < $1.key }.filter {
+            $1.replicas.contains(NodeId(3)) && !$1.replicas.contains(NodeId(6))
+        }
+        guard let (index, partition) = candidates.first(where: { $0.value.adding.isEmpty }) else {
+            return violate("nothing to move")
+        }
         let target = partition.replicas.map { $0 == NodeId(3) ? NodeId(6) : $0 }
         oracle.partitionOfOperator = index
         set(BalanceWorld.operatorList, "\(index):6", type: 2, of: BalanceWorld.topic)
-        let move = AlterPartitionReassignmentsRequest.ReassignablePartition { ($0.partitionIndex, $0.replicas) = (index, target.map(\.rawValue)) }
-        _ = ask(AlterPartitionReassignmentsRequest { $0.topics = [.init { ($0.name, $0.partitions) = (BalanceWorld.topic, [move]) }] }, version: 0)
+        let move = AlterPartitionReassignmentsRequest.ReassignablePartition {
+            ($0.partitionIndex, $0.replicas) = (index, target.map(\.rawValue))
+        }
+        _ = ask(
+            AlterPartitionReassignmentsRequest { $0.topics = [.init { ($0.name, $0.partitions) = (BalanceWorld.topic, [move]) }] },
+            version: 0)
         var hasArrived = false
         _ = world.run(seconds: 60) {
             hasArrived = self.oracle.partitions[index].map { Set($0.replicas) == Set(target) } ?? false
@@ -179,7 +193,8 @@ package final class BalanceWorld {
         set("martlet.balance", "off")
         if !world.repeated({ image?.configuration(.group, BalanceLedger.group).isEmpty ?? false }) { violate("the ledger stays") }
         let list = image?.configuration(.topic, BalanceWorld.topic)[BalanceWorld.operatorList]
-        if image?.configuration(.broker, "")[BalanceWorld.operatorRate] != "20000" || (list != nil) != world.seed.isMultiple(of: 2) {
+        if image?.configuration(.broker, "")[BalanceWorld.operatorRate] != "20000" || (list != nil) != world.seed.isMultiple(of: 2)
+        {
             violate("the throttle of the operator was changed")
         }
         producers.checkReplicas()
@@ -195,20 +210,24 @@ package final class BalanceWorld {
         guard world.repeated({ report?.state == .balanced || !violations.isEmpty }) else {
             return violate("\(phase), the balance does not end: \(report?.reason ?? "")")
         }
-        // A percentile needs many values, and removed replicas leave the disks a little later.
-        world.pass(seconds: 2)
+        // A percentile needs many values.
         _ = world.run(seconds: 20) { self.producers.latencies.count >= 1000 }
         let latency = producers.percentile99
-        let uses = zip(machines, capacities).filter { $0.0.broker != nil }.map { $0.disk.used("/data") * 1000 / $1 }
+        let uses = zip(machines, capacities).compactMap { machine, capacity in
+            machine.broker.map { $0.partitions.reduce(0) { $0 + $1.log.size } * 1000 / capacity }
+        }
         world.addTrace("BALANCED \(phase): use in thousandths \(uses), p99 \(latency / 1000) µs after \(calmLatency / 1000) µs")
         if (uses.max() ?? 0) - (uses.min() ?? 0) > 100 { violate("\(phase), the use of the disks is \(uses) thousandths") }
-        if isCalm, latency * 10 > calmLatency * 12 { violate("\(phase), p99 is \(latency / 1000) µs after \(calmLatency / 1000) µs") }
+        if isCalm, latency * 10 > calmLatency * 12 {
+            violate("\(phase), p99 is \(latency / 1000) µs after \(calmLatency / 1000) µs")
+        }
     }
 
     // MARK: Requests
 
     private func ask<Request: RequestMessage>(_ request: Request, version: Int16) -> Request.Response? {
-        Peer("operator", world, internet, to: SocketAddress(host: running.last?.name ?? "", port: 9092)).ask(request, version: version, in: world)
+        Peer("operator", world, internet, to: SocketAddress(host: running.last?.name ?? "", port: 9092)).ask(
+            request, version: version, in: world)
     }
 
     private func set(_ key: String, _ value: String, type: Int8 = 4, of name: String = "") {
@@ -216,12 +235,15 @@ package final class BalanceWorld {
         let request = IncrementalAlterConfigsRequest {
             $0.resources = [.init { ($0.resourceType, $0.resourceName, $0.configs) = (type, name, [entry]) }]
         }
-        if !world.repeated({ ask(request, version: 1)?.responses.first?.errorCode == ErrorCode.none }) { violate("\(key) cannot be set") }
+        if !world.repeated({ ask(request, version: 1)?.responses.first?.errorCode == ErrorCode.none }) {
+            violate("\(key) cannot be set")
+        }
     }
 
     private var report: BalanceReport? {
         let request = DescribeConfigsRequest { $0.resources = [.init { $0.resourceType = DescribeConfigsRequest.balanceType }] }
         let entries = ask(request, version: 4)?.results.first?.configs ?? []
-        return BalanceReport(entries.map { ($0.name, ($0.value ?? "").split(separator: "\t", omittingEmptySubsequences: false).map(String.init)) })
+        return BalanceReport(
+            entries.map { ($0.name, ($0.value ?? "").split(separator: "\t", omittingEmptySubsequences: false).map(String.init)) })
     }
 }

@@ -10,6 +10,8 @@ final class DiskFaults {
         let path: String
         /// Bytes that fit; nil for any number.
         var capacity: Int?
+        /// The size that the disk reports while it has no capacity. Writes need not count its bytes then.
+        var size: Int?
         var failsWrites = false
         var failsReads = false
         var failsSyncs = false
@@ -18,7 +20,7 @@ final class DiskFaults {
 
         init(_ path: String) { self.path = path }
 
-        var isSound: Bool { capacity == nil && !failsWrites && !failsReads && !failsSyncs && syncDuration == 0 }
+        var isSound: Bool { capacity == nil && size == nil && !failsWrites && !failsReads && !failsSyncs && syncDuration == 0 }
     }
 
     private(set) var volumes: [Volume] = []

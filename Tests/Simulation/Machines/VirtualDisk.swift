@@ -246,7 +246,7 @@ final class VirtualDisk: FileSystem, @unchecked Sendable {
     }
 
     func space(_ path: String) throws(FileError) -> (total: Int, free: Int) {
-        guard let total = faults.volume(of: path)?.capacity else { return (1 << 40, 1 << 39) }
+        guard let total = faults.volume(of: path).flatMap({ $0.capacity ?? $0.size }) else { return (1 << 40, 1 << 39) }
         return (total, max(0, total - used(path)))
     }
 }

@@ -22,7 +22,8 @@ enum BalancePage {
     }
 
     private static func plan(_ report: BalanceReport, _ visit: Visit) -> Html {
-        var moves = Table("Moves", [.text("Partition"), .text("Move"), .number("From"), .number("To"), .number("Size"), .text("Reason")])
+        var moves = Table(
+            "Moves", [.text("Partition"), .text("Move"), .number("From"), .number("To"), .number("Size"), .text("Reason")])
         moves.empty = "No move is planned."
         moves.fill(report.copies + report.moves, visit.query) { move in
             [
@@ -48,7 +49,10 @@ enum BalancePage {
     private static func brokers(_ report: BalanceReport) -> Table {
         var table = Table(
             "Load of the brokers",
-            [.text("Broker"), .text("State"), .number("Capacity"), .number("Used"), .number("Replicas"), .number("Leads"), .number("Traffic")])
+            [
+                .text("Broker"), .text("State"), .number("Capacity"), .number("Used"), .number("Replicas"), .number("Leads"),
+                .number("Traffic"),
+            ])
         table.empty = "The brokers have not reported their load yet."
         table.rows = report.brokers.map { broker in
             func change(_ text: (BalanceReport.Load) -> String) -> Html {
