@@ -62,6 +62,8 @@ package final class BalanceWorld {
             ("listeners", "PLAINTEXT://n\(id):9092" + (id <= 3 ? ",CONTROLLER://n\(id):9093" : "")),
             ("controller.listener.names", "CONTROLLER"), ("controller.quorum.voters", "1@n1:9093,2@n2:9093,3@n3:9093"),
             ("log.retention.check.interval.ms", "1000"), ("log.cleaner.backoff.ms", "15000"),
+            // The throttle of the operator lets the first piece through, whatever its size.
+            ("replica.fetch.max.bytes", "8000"),
             ("martlet.balance.interval.ms", "2000"), ("martlet.balance.bytes.per.second", "\(rate)"),
             ("martlet.balance.moves.max", "\(movesMax)"), ("martlet.balance.replace.after.ms", "\(replaceAfter * 1000)"),
         ] + (hasRacks ? [("broker.rack", "r\(id % 3)")] : [])
@@ -101,7 +103,7 @@ package final class BalanceWorld {
             producers.fill()
         else { return violate("the cluster has no records") }
         set("martlet.balance", "suggest")
-        set(BalanceWorld.operatorRate, "20000")
+        set(BalanceWorld.operatorRate, "10000")
         let before = partitions.mapValues(\.replicas)
         producers.begin()
         world.pass(seconds: 1)
@@ -193,7 +195,7 @@ package final class BalanceWorld {
         set("martlet.balance", "off")
         if !world.repeated({ image?.configuration(.group, BalanceLedger.group).isEmpty ?? false }) { violate("the ledger stays") }
         let list = image?.configuration(.topic, BalanceWorld.topic)[BalanceWorld.operatorList]
-        if image?.configuration(.broker, "")[BalanceWorld.operatorRate] != "20000" || (list != nil) != world.seed.isMultiple(of: 2)
+        if image?.configuration(.broker, "")[BalanceWorld.operatorRate] != "10000" || (list != nil) != world.seed.isMultiple(of: 2)
         {
             violate("the throttle of the operator was changed")
         }
