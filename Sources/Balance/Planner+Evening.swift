@@ -113,7 +113,7 @@ extension Planner {
 }
 
 extension Planner.Broker {
-    fileprivate var leaderText: String { "\(leaderCount) partitions with \(traffic / 1024) KiB/s" }
+    fileprivate var leaderText: String { "\(leaderCount) partition\(leaderCount == 1 ? "" : "s") with \(traffic / 1024) KiB/s" }
 
     fileprivate var diskText: String { "\(BalanceReport.percent(bytes, of: given.capacity)) full with \(replicaCount)" }
 }

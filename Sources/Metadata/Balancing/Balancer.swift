@@ -157,7 +157,7 @@ final class Balancer {
         guard report.state != before.state || report.reason != before.reason else { return }
         let cost = [("moves", "\(report.moves.count)"), ("bytes", "\(report.bytesToCopy)")]
         switch report.state {
-        case .paused where before.state == .paused:
+        case .paused where before.state == .paused && !before.brokers.isEmpty:
             logger.info("controller", "the balance stays paused", [("reason", report.reason)], atMostEvery: .seconds(10))
         case .paused: logger.info("controller", "the balance is paused", [("reason", report.reason)])
         case .balanced: logger.info("controller", "the balance has nothing to move")
