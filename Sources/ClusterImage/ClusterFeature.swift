@@ -24,6 +24,7 @@ package enum ClusterFeature: Int, CaseIterable, Sendable {
     case delaysAndIds
     case objectStorage
     case streamsGroups
+    case balance
 
     /// The name of the level in registrations.
     package static let levelName = "martlet.version"
@@ -36,15 +37,15 @@ package enum ClusterFeature: Int, CaseIterable, Sendable {
         case .topicSettings: 0
         case .transactions, .shareGroups, .groupSettings: 1
         case .delaysAndIds: 2
-        case .objectStorage, .streamsGroups: 3
+        case .objectStorage, .streamsGroups, .balance: 3
         }
     }
 
-    /// Whether a broker of Apache Kafka would take records without obeying the feature.
-    var isIgnoredByKafka: Bool { self == .delaysAndIds || self == .objectStorage }
+    /// Whether a broker of Apache Kafka would go on without obeying the feature.
+    var isIgnoredByKafka: Bool { [.delaysAndIds, .objectStorage, .balance].contains(self) }
 
     /// Whether voters that run Apache Kafka forget what the feature stores in the metadata.
-    var isForgottenByKafka: Bool { self == .topicSettings || self == .groupSettings || self == .objectStorage }
+    var isForgottenByKafka: Bool { [.topicSettings, .groupSettings, .objectStorage, .balance].contains(self) }
 
     /// For people.
     package var name: String {
@@ -56,6 +57,7 @@ package enum ClusterFeature: Int, CaseIterable, Sendable {
         case .delaysAndIds: "delayed records and martlet.dedup.window.ms"
         case .objectStorage: "topics in object storage"
         case .streamsGroups: "streams groups"
+        case .balance: "martlet.balance"
         }
     }
 }
@@ -86,8 +88,7 @@ package struct FeatureGap: Sendable, Equatable {
             parts.append("\(nodes(forgetful)) of Apache Kafka \(forgetful.count == 1 ? "votes" : "vote") no more")
         }
         if !foreign.isEmpty {
-            parts.append(
-                "\(nodes(foreign)) of Apache Kafka, where it would have no effect, \(foreign.count == 1 ? "is" : "are") replaced")
+            parts.append("\(nodes(foreign)) of Apache Kafka \(foreign.count == 1 ? "is" : "are") replaced")
         }
         if !unknown.isEmpty { parts.append("\(nodes(unknown)) \(unknown.count == 1 ? "responds" : "respond")") }
         return parts.joined(separator: ", and ")

@@ -53,10 +53,9 @@ import WireProtocol
     }
 
     @Test func `a feature waits for the nodes below its own level`() {
-        let found = gaps(image([1: 3, 2: 1]))
-        #expect(
-            found.certain.map(\.feature) == [.delaysAndIds, .streamsGroups] && found[.delaysAndIds]?.end == "node 2 is upgraded")
-        #expect(gaps(image([1: 3, 2: 2])).certain.map(\.feature) == [.streamsGroups])
+        let (found, latest) = (gaps(image([1: 3, 2: 1])), [ClusterFeature.objectStorage, .streamsGroups, .balance])
+        #expect(found.certain.map(\.feature) == [.delaysAndIds] + latest && found[.delaysAndIds]?.end == "node 2 is upgraded")
+        #expect(gaps(image([1: 3, 2: 2])).certain.map(\.feature) == latest)
     }
 
     @Test func `voters of Apache Kafka forget settings, and have the rest`() {
@@ -68,7 +67,8 @@ import WireProtocol
             #expect(found[feature]?.end == "nodes 2, 7 of Apache Kafka vote no more")
         }
         let withoutVotes = gaps(mixed, voters: [1], [2: .kafka, 7: .kafka])
-        #expect(withoutVotes.certain.map(\.feature) == [.delaysAndIds] && withoutVotes[.delaysAndIds]?.foreign == [NodeId(2)])
+        #expect(
+            withoutVotes.certain.map(\.feature) == [.delaysAndIds, .objectStorage, .balance] && withoutVotes[.delaysAndIds]?.foreign == [NodeId(2)])
     }
 
     @Test func `a node that has not been asked yet makes clients wait, one that cannot be reached does not`() {

@@ -26,6 +26,7 @@ struct Explanations {
         (DescribeConfigsRequest.rejectionsType, byName(RejectionExplanation.explain)),
         (DescribeConfigsRequest.amqpType, byName(AmqpManagement.explain)),
         (DescribeConfigsRequest.bucketType, byName(BucketExplanation.explain)),
+        (DescribeConfigsRequest.balanceType, byName(BalanceExplanation.explain)),
         (DescribeConfigsRequest.searchType, SearchExplanation.explain),
         (DescribeConfigsRequest.delayedType, DelayExplanation.explain),
     ]

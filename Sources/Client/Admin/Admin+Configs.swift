@@ -29,6 +29,8 @@ package enum ConfigResource: Hashable, Sendable {
     case amqp(String)
     /// A list or a description in the bucket, from any Martlet broker.
     case bucket(String)
+    /// The plan of the balance, from a Martlet broker.
+    case balance(NodeId)
 
     var type: Int8 {
         switch self {
@@ -44,6 +46,7 @@ package enum ConfigResource: Hashable, Sendable {
         case .subscription: 16
         case .amqp: DescribeConfigsRequest.amqpType
         case .bucket: DescribeConfigsRequest.bucketType
+        case .balance: DescribeConfigsRequest.balanceType
         }
     }
 
@@ -54,6 +57,7 @@ package enum ConfigResource: Hashable, Sendable {
             name
         case .broker(let id): id.map { "\($0)" } ?? ""
         case .metrics(let id), .connections(let id), .events(let id), .rejections(let id): "\(id)"
+        case .balance: ""
         }
     }
 
@@ -69,6 +73,7 @@ package enum ConfigResource: Hashable, Sendable {
         case .subscription(let name): "subscription '\(name)'"
         case .amqp: "the definitions of AMQP"
         case .bucket: "the bucket"
+        case .balance: "the balance of the cluster"
         }
     }
 
@@ -76,7 +81,7 @@ package enum ConfigResource: Hashable, Sendable {
     var destination: Destination {
         switch self {
         case .broker(let id?), .metrics(let id), .shareRecords(_, let id), .clientMetrics(_, let id), .connections(let id),
-            .events(let id), .rejections(let id):
+            .events(let id), .rejections(let id), .balance(let id):
             .node(id)
         case .topic, .group, .broker, .subscription, .amqp, .bucket: .any
         }
