@@ -207,6 +207,14 @@ groups:
           summary: "Delayed records at {{ $labels.instance }} are due for {{ $value | humanizeDuration }}"
           description: "Their topic does not take them. The log of the node names it."
           runbook: "Docs/monitoring/alerts.md#martletdelayedrecordslate"
+      - alert: MartletBucketFails
+        expr: martlet_bucket_problem_seconds > 300
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has a problem with the bucket: {{ $labels.cause }}"
+          description: "Old records may be out of reach, and the disk fills. Remedy: {{ $labels.remedy }}."
+          runbook: "Docs/monitoring/alerts.md#martletbucketfails"
       - alert: MartletTransactionHangs
         expr: martlet_late_transactions > 0
         for: 10m

@@ -66,7 +66,8 @@ package struct TopicConfiguration: Hashable, Sendable {
         lz4Level = int("compression.lz4.level")
         zstdLevel = int("compression.zstd.level")
         let policy = splitList(layers["cleanup.policy"] ?? "")
-        isCompacted = policy.contains("compact")
+        // Objects are never changed, also if the brokers' default comes to be `compact`.
+        isCompacted = policy.contains("compact") && tiering == nil
         hasDeletePolicy = policy.contains("delete")
         messageBytesMax = int("max.message.bytes")
         usesLogAppendTime = layers["message.timestamp.type"] == "LogAppendTime"

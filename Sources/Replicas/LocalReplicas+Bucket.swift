@@ -82,7 +82,7 @@ extension LocalReplicas {
     /// Returns whether `replica`, which is to lead, may do so as far as the bucket is concerned. Else it would give the offsets of the
     /// records there to others.
     func hasSeenBucket(_ replica: Partition) -> Bool {
-        guard replica.log.isUnseen, replica.log.configuration.remoteId != nil, node.hasBucket else {
+        guard replica.log.isUnseen, replica.log.configuration.remoteId != nil else {
             replica.log.markSeen()
             return true
         }

@@ -225,9 +225,12 @@ package final class LocalReplicas: Sendable {
             try folder.createPartitions([id], topicId: topicId)
             for other in folders where other !== folder { removeBeginning(of: id, in: other) }
         }
+        // An image without this process may be old: since then the topic may have got objects.
+        let (isCurrent, isTiered) = (state.withLock { $0.isRegistered }, configuration.tiering != nil)
         let replica = try load(
             id, topicId: topicId, folder: folder, configuration: LogConfiguration(configuration, of: id, topicId),
-            isClean: isNew, checkpoints: LogFolder.Checkpoints(), isNewPartition: partition.leaderEpoch.rawValue == 0)
+            isClean: isNew, checkpoints: LogFolder.Checkpoints(),
+            mayBeInBucket: isCurrent ? isTiered && partition.leaderEpoch.rawValue > 0 : isTiered || node.hasBucket)
         state.withLock { $0.replicas[id] = (replica, folder) }
         return replica
     }
@@ -261,7 +264,7 @@ package final class LocalReplicas: Sendable {
 
     func load(
         _ id: TopicPartition, topicId: Uuid, folder: LogFolder, configuration: LogConfiguration, isClean: Bool,
-        checkpoints: LogFolder.Checkpoints, isNewPartition: Bool = false
+        checkpoints: LogFolder.Checkpoints, mayBeInBucket: Bool? = nil
     ) throws(StorageError) -> Partition {
         try requireFiles(for: folder.directory(of: id))
         var loader = LogLoader(
@@ -270,7 +273,7 @@ package final class LocalReplicas: Sendable {
             unsynced: checkpoints.unsynced, handles: handles, progress: progress)
         let log = try loader.load(
             startOffset: checkpoints.startOffsets[id] ?? .zero, highWatermark: checkpoints.highWatermarks[id],
-            mayBeInBucket: configuration.remoteId != nil && !isNewPartition)
+            mayBeInBucket: mayBeInBucket ?? (configuration.remoteId != nil))
         log.recordCompacted(below: checkpoints.cleanedOffsets[id])
         logRecovery(loader.recovery, of: log)
         return Partition(

@@ -57,7 +57,7 @@ extension LogConfiguration {
         segmentJitter = .milliseconds(topic.segmentJitterMilliseconds)
         segmentIndexBytes = topic.segmentIndexBytes
         indexIntervalBytes = topic.indexIntervalBytes
-        guard let tiering = topic.tiering, !topic.isCompacted else { return }
+        guard let tiering = topic.tiering else { return }
         remoteId = tiering.id(topicId)
         // Only whole segments leave the disk.
         segmentBytes = min(segmentBytes, PartitionLog.objectBytesMax)

@@ -56,6 +56,7 @@ struct S3Settings: Sendable {
 package final class S3Bucket: Bucket {
     /// For reads, lists, and some writes beside them.
     private static let threadsMax = 40
+    private static let emptyPagesMax = 1000
     private static let skewMax: Int64 = 60_000
 
     private let settings: S3Settings
@@ -104,12 +105,24 @@ package final class S3Bucket: Bucket {
             var query = [("list-type", "2"), ("prefix", settings.keyPrefix + prefix)]
             if !after.isEmpty { query.append(("start-after", settings.keyPrefix + after)) }
             if byFolders { query.append(("delimiter", "/")) }
-            return try BucketResponse(
-                list: try ask("GET", nil, query: query) { $0.bodyMax = 8 << 20 }.body, without: settings.keyPrefix)
+            return try list(query)
         case .delete(let name):
             do throws(BucketError) { _ = try ask("DELETE", name) { _ in } } catch  where error.kind == .notFound {}
         }
         return result
+    }
+
+    /// Passes over empty pages, which a bucket with versions has where objects were deleted.
+    private func list(_ query: [(name: String, value: String)]) throws(BucketError) -> BucketResponse {
+        var continuation: [(name: String, value: String)] = []
+        for _ in 0..<S3Bucket.emptyPagesMax {
+            let body = try ask("GET", nil, query: query + continuation) { $0.bodyMax = 8 << 20 }.body
+            let page = try BucketResponse(list: body, without: settings.keyPrefix)
+            guard page.hasMore, page.listed.isEmpty else { return page }
+            guard let token = XmlText(body[...])["NextContinuationToken"] else { break }
+            continuation = [("continuation-token", token)]
+        }
+        throw BucketError(.serverFailure, "the pages of a list are empty, and do not end")
     }
 
     private func upload(_ name: String, _ upload: BucketRequest.Upload) throws(BucketError) {

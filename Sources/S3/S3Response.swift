@@ -56,9 +56,6 @@ extension BucketResponse {
             }
             listed.append((String(name.dropFirst(prefix.count)), size))
         }
-        guard !hasMore || !listed.isEmpty else {
-            throw BucketError(.serverFailure, "a page of a list is empty, and not the last one")
-        }
     }
 }
 

@@ -25,6 +25,7 @@ final class BucketLink {
         var last: Instant
         var delay = Duration.zero
         var retryAt: Instant
+        var isOfUpload = false
     }
 
     let context: LoopContext
@@ -61,6 +62,7 @@ final class BucketLink {
             if case .failure(let error) = result, !expected.contains(error.kind) {
                 traffic[topic, default: BucketSample.Traffic()].errors[request.operation, default: 0] += 1
                 record(error, of: request.operation, topic)
+                if case .upload = request, error.kind != .localFailure { troubles[.write]?.isOfUpload = true }
             } else {
                 recordSuccess(of: request, topic)
             }
@@ -117,8 +119,8 @@ final class BucketLink {
         default: break
         }
         concurrency = min(concurrency + 1, BucketLink.concurrencyMax)
-        // A store that is full may still take small objects.
-        if case .put = request, troubles[.write]?.error.kind == .full || troubles[.write]?.error.kind == .serverFailure { return }
+        // A store that is full, or a proxy with a limit, may still take small objects.
+        if case .put = request, troubles[.write]?.isOfUpload == true { return }
         guard troubles.removeValue(forKey: request.operation) != nil else { return }
         context.logger.info(
             "bucket", "the bucket works again", [("operation", request.operation.rawValue)], atMostEvery: .seconds(10))
@@ -167,9 +169,16 @@ extension BucketRequest {
 
 /// Lets work begin only as fast as a quota of bytes allows (KIP-956).
 struct Pace {
-    private(set) var next = Instant(nanoseconds: .min)
+    private var next = Instant(nanoseconds: .min)
+    private var rate = Int.max
 
-    mutating func record(_ bytes: Int, perSecond rate: Int, at now: Instant) {
-        next = max(next, now) + .seconds(Double(bytes) / Double(max(1, rate)))
+    /// When the next work may begin. Another quota than before counts from now on.
+    mutating func next(at rate: Int) -> Instant {
+        if exchange(&self.rate, with: rate) != rate { next = Instant(nanoseconds: .min) }
+        return next
+    }
+
+    mutating func record(_ bytes: Int, at now: Instant) {
+        if rate < .max { next = max(next, now) + .seconds(Double(bytes) / Double(max(1, rate))) }
     }
 }

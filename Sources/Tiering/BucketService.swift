@@ -64,7 +64,7 @@ package final class BucketService {
     package func updateView() {
         let view = context.view
         for id in hasView ? view.changed.sorted() : view.byId.keys.sorted() {
-            let topic = view.topic(id).flatMap { $0.configuration.tiering == nil || $0.configuration.isCompacted ? nil : $0 }
+            let topic = view.topic(id).flatMap { $0.configuration.tiering == nil ? nil : $0 }
             guard topic != nil || tieredTopics.contains(id) else { continue }
             if topic == nil { tieredTopics.remove(id) } else { tieredTopics.insert(id) }
             for index in Set(topics[id]?.keys.map(\.self) ?? []).union(topic?.replicas.keys.map(\.self) ?? []).sorted() {

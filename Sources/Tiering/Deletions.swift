@@ -40,7 +40,10 @@ final class Deletions {
     }
 
     private func needsMark(_ start: Offset, _ list: ObjectList, _ entry: TieredReplica) -> Bool {
-        start > entry.startMarks.last ?? .zero && list.object(holding: start)?.name.base != start
+        let mark = entry.startMarks.last ?? StartMark(.zero, epoch: .none)
+        // A mark of a history that was replaced is replaced, too.
+        guard start >= mark.offset else { return mark.offset(in: entry.log.epochs) < mark.offset }
+        return start > mark.offset && list.object(holding: start)?.name.base != start
     }
 
     func begin() {
@@ -49,31 +52,34 @@ final class Deletions {
             let start = leader.confirmedStart(localStart: entry.log.startOffset)
             runningCount += 1
             mark(start, list, entry) { [self] in
-                delete(Array(list.objects(below: start).prefix(Deletions.objectsAtOnce)), below: start, entry)
+                delete(Array(list.objects(below: start).prefix(Deletions.objectsAtOnce)), entry)
             }
         }
     }
 
     /// Deletions go on without the mark: they may be what a full store needs.
     private func mark(_ start: Offset, _ list: ObjectList, _ entry: TieredReplica, then: @escaping () -> Void) {
-        guard needsMark(start, list, entry), link.isReady(.write) else { return then() }
+        guard needsMark(start, list, entry), link.isReady(.write), let epoch = entry.role.epoch,
+            epoch >= entry.startMarks.last?.epoch ?? epoch
+        else { return then() }
+        let mark = StartMark(start, epoch: epoch)
         entry.nextStartMark = service.now + service.interval(part: 60, atMost: .seconds(60))
-        link.send(.put(entry.remote.folder.start(start), .empty), for: entry.topic) { isWritten in
-            if isWritten { entry.startMarks.append(start) }
+        link.send(.put(entry.remote.folder.start(mark), .empty), for: entry.topic) { isWritten in
+            if isWritten { entry.startMarks.append(mark) }
             then()
         }
     }
 
-    private func delete(_ objects: [ObjectList.Object], below start: Offset, _ entry: TieredReplica) {
+    private func delete(_ objects: [ObjectList.Object], _ entry: TieredReplica) {
         let (folder, names) = (entry.remote.folder, objects.map(\.name))
         let marks = entry.startMarks.dropLast()
         let requests = names.map { BucketRequest.delete(folder.log($0)) } + marks.map { .delete(folder.start($0)) }
         link.send(all: requests[...], for: entry.topic) { [self] isDone in
             guard isDone else { return finish(entry) }
             entry.startMarks.removeAll(where: marks.contains)
-            guard !names.isEmpty else { return finish(entry) }
+            guard let end = names.map(\.end).max() else { return finish(entry) }
             link.list(folder.facts, for: entry.topic, countMax: 1, read: { name, _ in ObjectName(name) }) { [self] facts in
-                let requests = (facts ?? []).filter { $0.end <= start }.map { BucketRequest.delete(folder.facts($0)) }
+                let requests = (facts ?? []).filter { $0.end <= end }.map { BucketRequest.delete(folder.facts($0)) }
                 link.send(all: requests[...], for: entry.topic) { [self] isDone in
                     if isDone, facts != nil { entry.remote.state.withLock { $0.list?.remove(Set(names)) } }
                     finish(entry)

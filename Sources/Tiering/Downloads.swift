@@ -103,9 +103,10 @@ final class Downloads {
     }
 
     private var isWithinQuota: Bool {
-        guard pace.next > service.now else { return true }
+        let next = pace.next(at: service.context.replicas.dynamicInt("remote.log.manager.fetch.max.bytes.per.second"))
+        guard next > service.now else { return true }
         if !exchange(&hasTimer, with: true) {
-            _ = service.context.loop.schedule(at: pace.next) { [weak self] in
+            _ = service.context.loop.schedule(at: min(next, service.now + .seconds(1))) { [weak self] in
                 self?.hasTimer = false
                 self?.begin()
             }
@@ -175,7 +176,10 @@ final class Downloads {
                 for order in running.removeValue(forKey: part) ?? [] { resumed.append(order) }
                 begin()
             case .success(.failure(let error)): failDamaged(part, object, entry, "its facts are damaged: \(error)")
-            case .failure(let error): fail(part, entry, error)
+            case .failure(let error):
+                // The list that follows the first failure shows whether the whole object is gone.
+                let isLost = error.kind == .notFound && exchange(&entry.damaged, with: object.name) == object.name
+                if isLost { failDamaged(part, object, entry, "its facts are missing") } else { fail(part, entry, error) }
             }
         }
     }
@@ -190,8 +194,7 @@ final class Downloads {
         readAhead(
             order, at: index + 1 < facts.pieces.count ? min(facts.pieces[index + 1].base, object.usableEnd) : object.usableEnd)
         guard !join(order, part) else { return true }
-        let rate = service.context.replicas.dynamicInt("remote.log.manager.fetch.max.bytes.per.second")
-        if rate < .max { pace.record(range.count, perSecond: rate, at: service.now) }
+        pace.record(range.count, at: service.now)
         download(index, of: object, facts, order.entry, to: folder) { [self] result in
             let leadsOn = running[part]?.contains { $0.isGuess || $0.ahead > 0 } ?? false
             let piece = (try? result.get()).flatMap { try? $0.get() }.map { CachedPiece($0, at: service.now, leadsOn: leadsOn) }

@@ -17,7 +17,7 @@ import Synchronization
 final class Listings {
     private enum Listed: Sendable {
         case object(ObjectList.Object)
-        case start(Offset)
+        case start(StartMark)
     }
 
     /// The lists of some stores are late.
@@ -67,12 +67,12 @@ final class Listings {
         entry.unlisted = []
         let (localStart, isOwn) = (entry.log.localStartOffset, service.ownership.state == .own)
         link.list(entry.remote.folder.logs, for: entry.topic) { name, size -> Listed? in
-            if let start = ObjectFolder.start(named: name) { return .start(start) }
+            if let start = StartMark(name) { return .start(start) }
             return name.hasSuffix(".log") && size > 0 ? ObjectName(name).map { .object(ObjectList.Object($0, size: size)) } : nil
         } then: { [self] listed in
             guard let listed, entry.isCurrent else { return finish(entry) }
             let objects = listed.compactMap { if case .object(let object) = $0 { object } else { nil } }
-            entry.startMarks = listed.compactMap { if case .start(let offset) = $0 { offset } else { nil } }
+            entry.startMarks = listed.compactMap { if case .start(let mark) = $0 { mark } else { nil } }
             guard !entry.log.isUnseen else { return beginBehind(objects, entry) }
             compare(objects, entry) { [self] objects in
                 service.context.runOnPool({ ObjectList(objects) }) { [self] list in
@@ -125,7 +125,7 @@ final class Listings {
         let (log, now) = (entry.log, service.now)
         var list = listed
         for object in entry.unlisted { list.insert(object) }
-        if entry.role.leads, isOwn, let mark = entry.startMarks.last, mark > log.startOffset {
+        if entry.role.leads, isOwn, let mark = entry.startMarks.last?.offset(in: log.epochs), mark > log.startOffset {
             service.local.advanceStart(of: entry.replica, to: min(mark, localStart))
         }
         var holes = list.holes(in: min(log.startOffset, localStart)..<localStart)
@@ -162,14 +162,17 @@ final class Listings {
         guard let epoch = partition?.leaderEpoch, service.ownership.isRightBucket, service.local.awaitsBucket(entry.replica) else {
             return finish(entry)
         }
-        let mark = max(entry.startMarks.last ?? .zero, entry.log.startOffset)
+        let mark = entry.startMarks.last ?? StartMark(.zero, epoch: .none)
         let names = objects.map(\.name).filter { $0.epoch <= epoch }
-        guard let last = names.max(by: { ($0.epoch, $0.end) < ($1.epoch, $1.end) }), last.end > mark else {
-            return restart(entry, LogBeginning(startOffset: mark, offset: mark, epochs: LeaderEpochs()))
+        guard let last = names.max(by: { ($0.epoch, $0.end) < ($1.epoch, $1.end) }), last.end > entry.log.startOffset,
+            last.end > mark.offset || last.epoch > mark.epoch
+        else {
+            let start = max(mark.offset, entry.log.startOffset)
+            return restart(entry, LogBeginning(startOffset: start, offset: start, epochs: LeaderEpochs()))
         }
         facts(of: last, entry) { [self] facts in
             guard let facts else { return beginBehind(objects.filter { $0.name != last }, entry) }
-            let start = max(mark, facts.logStart, names.map(\.base).min() ?? .zero)
+            let start = max(mark.offset(in: facts.epochs), entry.log.startOffset, facts.logStart, names.map(\.base).min() ?? .zero)
             restart(entry, LogBeginning(startOffset: start, offset: last.end, epochs: facts.epochs))
         }
     }

@@ -20,6 +20,8 @@ final class LocalCopies {
     private unowned let service: BucketService
     private var due: [TieredReplica] = []
     private var isTrimming = false
+    /// The objects of another cluster with this id have other records.
+    private var isOwn = false
     /// By their leaders.
     private var followers: [NodeId: [TieredReplica]] = [:]
     private let checkInterval: Duration
@@ -35,15 +37,16 @@ final class LocalCopies {
         {
             followers[leader, default: []].append(entry)
         }
-        if entry.role.epoch != nil, entry.trimming.take(at: now) {
+        if isOwn, entry.role.epoch != nil, entry.trimming.take(at: now) {
             entry.trimming.next = now + checkInterval
             due.append(entry)
         }
     }
 
     func begin() {
+        isOwn = service.ownership.state == .own
         for (leader, entries) in exchange(&followers, with: [:]).sorted(by: { $0.key < $1.key }) { ask(leader, about: entries) }
-        if !isTrimming, !due.isEmpty { trim(exchange(&due, with: [])) }
+        if isOwn, !isTrimming, !due.isEmpty { trim(exchange(&due, with: [])) }
     }
 
     private func ask(_ leader: NodeId, about entries: [TieredReplica]) {
@@ -67,8 +70,7 @@ final class LocalCopies {
             UploadedRecords(
                 $0.replica, below: $0.uploadedEnd, truncationCount: $0.role.truncationCount, id: $0.role.id, $0.configuration)
         }
-        let isOwn = service.ownership.state == .own
-        let lists = entries.map { (replica: $0.replica, list: $0.role.leads && isOwn ? $0.remote.list : nil) }
+        let lists = entries.map { (replica: $0.replica, list: $0.role.leads ? $0.remote.list : nil) }
         let (local, loop) = (service.local, service.context.loop)
         isTrimming = true
         service.context.runOnPool {

@@ -139,5 +139,12 @@ final class RemoteLog: RemoteRecords {
         return Timestamp(milliseconds: before.milliseconds + Int64(min(share * span, 1e15)))
     }
 
-    func uploadedEnd(from offset: Offset) -> Offset { state.withLock { $0.list?.end(from: offset) ?? offset } }
+    func uploadedEnd(from offset: Offset) -> Offset {
+        state.withLock { state in
+            // What is lost is not waited for: followers would keep all that comes behind it.
+            state.missing.reduce(state.list?.end(from: offset) ?? offset) { end, hole in
+                hole.contains(end) ? state.list?.end(from: hole.upperBound) ?? end : end
+            }
+        }
+    }
 }

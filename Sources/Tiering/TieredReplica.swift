@@ -55,8 +55,8 @@ final class TieredReplica {
     var unlisted: [ObjectList.Object] = []
     /// When a list first had a hole.
     var holeSince: Instant?
-    /// The log start offsets that objects in the bucket name, ascending, and when the next one may be written.
-    var startMarks: [Offset] = []
+    /// The log start offsets that objects in the bucket name, the latest one last, and when the next one may be written.
+    var startMarks: [StartMark] = []
     var nextStartMark = Instant(nanoseconds: .min)
     /// Orders that wait for a list.
     var orders: [Downloads.Order] = []

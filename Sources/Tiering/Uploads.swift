@@ -21,12 +21,17 @@ final class Uploads {
     /// Then the object is given up, and a later one gets its records.
     private static let attemptsMax = 5
 
+    /// A lower quota makes pauses between objects, so that none is in flight for hours.
+    private static let rateMin = 1 << 20
+
     private struct Upload {
         let entry: TieredReplica
         let object: ObjectUpload
         /// When the end of the object was chosen.
         let chosenAt: Instant
         var attempts = 0
+        /// Only the list is missing.
+        var isWritten = false
     }
 
     private unowned let service: BucketService
@@ -82,7 +87,8 @@ final class Uploads {
     func begin() {
         // One upload at a time keeps a quota in each second.
         while runningCount < (rate < .max ? 1 : min(Uploads.runningMax, link.concurrency)), link.isReady(.write),
-            pace.next <= service.now,
+            link.isReady(.list),
+            pace.next(at: rate) <= service.now,
             service.ownership.state == .own
         {
             if let upload = failed.next() {
@@ -119,23 +125,32 @@ final class Uploads {
     private func send(_ upload: Upload) {
         let (entry, object) = (upload.entry, upload.object)
         guard entry.isCurrent, object.name.end > entry.log.startOffset else { return finish(entry, after: .zero) }
+        guard !upload.isWritten else { return confirm(upload) }
         let (log, folder, count) = (entry.log, entry.remote.folder, entry.role.truncationCount)
-        let batches = BucketRequest.Upload(object.file, object.range, bytesPerSecond: rate) { log.view.truncationCount == count }
-        pace.record(object.range.count, perSecond: rate, at: service.now)
+        let batches = BucketRequest.Upload(object.file, object.range, bytesPerSecond: max(rate, Uploads.rateMin)) {
+            log.view.truncationCount == count
+        }
+        pace.record(object.range.count, at: service.now)
         let requests: [BucketRequest] = [
             .put(folder.facts(object.name), object.facts.encoded), .upload(folder.log(object.name), batches),
         ]
         link.send(all: requests[...], for: entry.topic) { [self] isWritten in
-            guard isWritten else { return retry(upload) }
-            link.list(folder.log(object.name), for: entry.topic, read: { $0.isEmpty ? $1 : nil }) { [self] sizes in
-                if sizes == [object.range.count] { accept(upload) } else { retry(upload) }
-            }
+            if isWritten { confirm(upload) } else { retry(upload) }
+        }
+    }
+
+    private func confirm(_ upload: Upload) {
+        let (entry, object) = (upload.entry, upload.object)
+        link.list(entry.remote.folder.log(object.name), for: entry.topic, read: { $0.isEmpty ? $1 : nil }) { [self] sizes in
+            var upload = upload
+            upload.isWritten = sizes == nil
+            if sizes == [object.range.count] { accept(upload) } else { retry(upload) }
         }
     }
 
     private func retry(_ upload: Upload) {
         var upload = upload
-        upload.attempts += 1
+        if !upload.isWritten { upload.attempts += 1 }
         guard upload.attempts < Uploads.attemptsMax else {
             // The object may be there in spite of all.
             upload.entry.listExpiry = service.now

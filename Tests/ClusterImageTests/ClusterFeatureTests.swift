@@ -68,7 +68,8 @@ import WireProtocol
         }
         let withoutVotes = gaps(mixed, voters: [1], [2: .kafka, 7: .kafka])
         #expect(
-            withoutVotes.certain.map(\.feature) == [.delaysAndIds, .objectStorage, .balance] && withoutVotes[.delaysAndIds]?.foreign == [NodeId(2)])
+            withoutVotes.certain.map(\.feature) == [.delaysAndIds, .objectStorage, .balance]
+                && withoutVotes[.delaysAndIds]?.foreign == [NodeId(2)])
     }
 
     @Test func `a node that has not been asked yet makes clients wait, one that cannot be reached does not`() {

@@ -1,4 +1,4 @@
-"""Object stores on loopback for the tests: SeaweedFS and MinIO where they are installed, and one in this process that fails on demand."""
+"""Object stores on loopback: SeaweedFS and MinIO where they are installed, and one in this process that fails on demand."""
 import base64
 import collections
 import datetime
@@ -26,7 +26,8 @@ PROGRAMS = {"seaweedfs": "weed", "minio": "minio"}
 def signature(secret, method, target, headers, names, scope):
     """Signature Version 4. `headers` has its names in lower case."""
     path, _, query = target.partition("?")
-    pairs = sorted((name, urllib.parse.quote(value, safe="")) for name, value in urllib.parse.parse_qsl(query, keep_blank_values=True))
+    pairs = sorted((name, urllib.parse.quote(value, safe="")) for name,
+                   value in urllib.parse.parse_qsl(query, keep_blank_values=True))
     lines = [method, path, "&".join(f"{name}={value}" for name, value in pairs), *(f"{name}:{headers[name]}" for name in names)]
     request = "\n".join([*lines, "", ";".join(names), headers["x-amz-content-sha256"]])
     key = f"AWS4{secret}".encode()
@@ -52,7 +53,8 @@ class Store:
         headers = {"host": f"127.0.0.1:{self.port}", "x-amz-content-sha256": hashlib.sha256().hexdigest(), "x-amz-date": stamp}
         scope = f"{stamp[:8]}/us-east-1/s3/aws4_request"
         signed = signature(SECRET, method, target, headers, list(headers), scope)
-        headers["authorization"] = f"AWS4-HMAC-SHA256 Credential={KEY}/{scope}, SignedHeaders={';'.join(headers)}, Signature={signed}"
+        names = ";".join(headers)
+        headers["authorization"] = f"AWS4-HMAC-SHA256 Credential={KEY}/{scope}, SignedHeaders={names}, Signature={signed}"
         connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=60)
         try:
             connection.request(method, target, headers=headers)
@@ -85,14 +87,16 @@ class RealStore(Store):
         else:
             user = {"name": "broker", "credentials": [{"accessKey": KEY, "secretKey": SECRET}], "actions": ["Admin"]}
             (folder / "users.json").write_text(json.dumps({"identities": [user]}))
-            words = ["server", f"-dir={folder}/data", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false", "-filer", "-s3",
+            words = ["server", f"-dir={folder}/data", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false", "-filer",
+                     "-s3",
                      f"-s3.config={folder}/users.json", f"-s3.port={self.port}", "-s3.port.iceberg=0", "-volume.max=100",
                      "-master.volumeSizeLimitMB=1000", "-volume.minFreeSpace=0"]
             ports = ["master.port", "volume.port", "filer.port"]
             words += [f"-{name}={free_port()}" for name in [*ports, *(f"{name}.grpc" for name in [*ports, "s3.port"])]]
         variables = {"HOME": str(folder), "MINIO_ROOT_USER": KEY, "MINIO_ROOT_PASSWORD": SECRET, "MINIO_UPDATE": "off",
                      "MINIO_BROWSER": "off", "PATH": os.environ["PATH"]}
-        self.process = subprocess.Popen([program, *words], env=variables, stdin=subprocess.DEVNULL, stdout=open(folder / "log", "wb"),
+        self.process = subprocess.Popen([program, *words], env=variables, stdin=subprocess.DEVNULL,
+                                        stdout=open(folder / "log", "wb"),
                                         stderr=subprocess.STDOUT)
 
         def serves():
@@ -107,7 +111,7 @@ class RealStore(Store):
 
     @staticmethod
     def program(kind):
-        """Nil if it is not installed."""
+        """None if it is not installed."""
         return shutil.which(PROGRAMS[kind], path=f"{ROOT}/.venv/stores/bin:{os.environ['PATH']}")
 
     def close(self):
@@ -122,10 +126,13 @@ class FaultyStore(Store):
         self.objects, self.secrets, self.tokens = {}, {KEY: SECRET}, {}
         self.fault = lambda method, name: None
         self.clock = 0
+        # Then each list begins with an empty page.
+        self.has_versions = False
         self.counts = collections.Counter()
         self.lock = threading.Lock()
         self.pages = {}
-        self.server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), type("Own", (Handler,), {"store": self}), bind_and_activate=False)
+        self.server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), type("Own", (Handler,), {"store": self}),
+                                                      bind_and_activate=False)
         self.server.request_queue_size = 128
         self.server.server_bind()
         self.server.server_activate()
@@ -203,6 +210,9 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
     def perform(self, name, query, body):
         objects = self.store.objects
+        if not name and self.store.has_versions and "continuation-token" not in query:
+            token = "<NextContinuationToken>a/b+c=</NextContinuationToken>"
+            return 200, f"<ListBucketResult><IsTruncated>true</IsTruncated>{token}</ListBucketResult>".encode()
         if not name:
             return 200, self.listing(query.get("prefix", ""), query.get("start-after", ""), "delimiter" in query)
         tag = f'"{hashlib.md5(objects[name]).hexdigest()}"' if name in objects and name.endswith("owner") else '"other"'

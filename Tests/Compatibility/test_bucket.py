@@ -1,4 +1,4 @@
-"""Topics whose records are copied to a bucket: reads, deletions and restores with kcat and confluent-kafka, on one node and on three."""
+"""Topics with records in a bucket: reads, deletions and restores with kcat and confluent-kafka, on one node and on three."""
 import json
 import os
 import shutil
@@ -21,7 +21,8 @@ from test_quorum import cluster, make_node  # noqa: F401
 CLUSTER = "5L6g3nShT-eMCtK--X86sw"
 QUICK = ["martlet.remote.roll.ms=1500", "martlet.remote.piece.bytes=8000", "log.retention.check.interval.ms=200",
          "remote.log.manager.task.retry.backoff.ms=50", "remote.log.manager.task.retry.backoff.max.ms=200",
-         "offsets.topic.num.partitions=2", "transaction.state.log.num.partitions=1", "share.coordinator.state.topic.num.partitions=1"]
+         "offsets.topic.num.partitions=2", "transaction.state.log.num.partitions=1",
+         "share.coordinator.state.topic.num.partitions=1"]
 
 
 @pytest.fixture(autouse=True)
@@ -44,7 +45,8 @@ def store():
 def make_tiered(make_broker_on, tmp_path):
     def make(store, *settings, folder="one", cluster=CLUSTER):
         (tmp_path / folder).mkdir(exist_ok=True)
-        return make_broker_on(tmp_path / folder / "data", f"cluster.id={cluster}", SETTING, *store.settings, *QUICK, *SETTINGS, *settings)
+        return make_broker_on(tmp_path / folder / "data", f"cluster.id={cluster}", SETTING, *store.settings, *QUICK, *SETTINGS,
+                              *settings)
     return make
 
 
@@ -63,7 +65,8 @@ def value(number):
 
 
 def send(node, topic, numbers, first_time=None, **settings):
-    producer = Producer({"bootstrap.servers": node.address, "batch.num.messages": 10, "enable.idempotence": True, "log_level": 0, **settings})
+    producer = Producer({"bootstrap.servers": node.address, "batch.num.messages": 10, "enable.idempotence": True, "log_level": 0,
+                         **settings})
     errors = []
     for number in numbers:
         producer.produce(topic, value(number), partition=0, timestamp=first_time + number if first_time else 0,
@@ -202,7 +205,8 @@ def test_deleted_records_retention_and_the_switches_empty_the_bucket(node, store
     send(node, "t", range(1000))
     leave_disk(node, "t")
     martlet(node, "topic", "delete-records", "t", "--offset", "333", "--execute")
-    until(lambda: all(int(name.split("/")[-1][21:41]) > 333 for name in store.names(".log")) and store.names("start-00000000000000000333"))
+    until(lambda: all(int(name.split("/")[-1][21:41]) > 333 for name in store.names(".log"))
+          and store.names("start-0000000000-00000000000000000333"))
     assert read(node, "t") == list(range(333, 1000))
     martlet(node, "topic", "set", "t", "retention.bytes=60000", "-y")
     until(lambda: offset(node, "t", -2) > 500 and len(store.names("/facts/")) == len(store.names(".log")) <= 4)
@@ -290,7 +294,8 @@ def test_a_lost_cluster_comes_back_with_its_settings_and_offsets(node, store, ma
     assert [int(text[:6]) for text in take(worker, 30 - done)] == list(range(done, 30))
     worker.close()
     assert "12345678" in martlet(node, "topic", "settings", "plain", "-o", "json").stdout
-    assert "2000000" in martlet(node, "cluster", "settings", "-o", "json").stdout and "greedy" in martlet(node, "quota", "list").stdout
+    assert "2000000" in martlet(node, "cluster", "settings", "-o", "json").stdout and "greedy" in martlet(node, "quota",
+                                                                                                          "list").stdout
     send(node, "t", range(30, 60))
     leave_disk(node, "t")
     assert read(node, "t") == list(range(60))
@@ -331,7 +336,9 @@ def test_three_nodes_lose_leaders_and_disks(make_node, store):
     until(lambda: all(" broker started " in node.log.read_text() for node in nodes))
     until(lambda: martlet(first, "cluster", "health", check=False).returncode == 0)
     create(first, "t", "--replica-assignment", "2:3")
-    create(first, "single", "--replica-assignment", "3")
+    # The metadata log begins with this topic as one without objects.
+    martlet(first, "topic", "create", "single", "--replica-assignment", "3")
+    martlet(first, "topic", "set", "single", "remote.storage.enable=true", "local.retention.ms=1", "-y")
 
     def state():
         return AdminClient({"bootstrap.servers": first.address, "log_level": 0}).list_topics(timeout=60).topics["t"].partitions[0]

@@ -1,4 +1,4 @@
-"""A bucket that is away, slow, full or read-only, has another clock or another owner, and the ways in which a broker gets its key."""
+"""A bucket that is away, slow, full or read-only, or has another clock or owner; and the ways in which a broker gets its key."""
 import datetime
 import json
 import shutil
@@ -71,7 +71,8 @@ def test_retention_frees_the_disk_while_the_bucket_is_away(node, store):
 
 
 @pytest.mark.parametrize(("refusal", "words"), [
-    ((507, "XMinioStorageFull"), "the store is full"), ((403, "AccessDenied"), "s3:PutObject"), ((503, "SlowDown"), "fewer requests")])
+    ((507, "XMinioStorageFull"), "the store is full"), ((403, "AccessDenied"), "s3:PutObject"),
+                                                ((503, "SlowDown"), "fewer requests")])
 def test_a_bucket_that_takes_nothing_is_still_read_and_the_copies_stay(node, store, refusal, words):
     fill(node)
     store.fault = lambda method, _: refusal if method == "PUT" else None
@@ -82,6 +83,55 @@ def test_a_bucket_that_takes_nothing_is_still_read_and_the_copies_stay(node, sto
     store.fault = lambda *_: None
     leave_disk(node, "t")
     assert read(node, "t") == list(range(800))
+
+
+def test_a_store_that_refuses_only_segments_is_named(node, store):
+    store.fault = lambda method, name: (413, "EntityTooLarge") if method == "PUT" and name.endswith(".log") else None
+    create(node, "t")
+    send(node, "t", range(400))
+    until(lambda: "the store refuses a request" in health(node))
+
+
+def test_an_object_is_not_written_again_while_only_lists_fail(node, store):
+    fill(node)
+    refused = []
+    store.fault = lambda _, name: None if name else refused.append(name) or (403, "AccessDenied")
+    send(node, "t", range(400, 800))
+    until(lambda: len(refused) > 12)
+    store.fault = lambda *_: None
+    leave_disk(node, "t")
+    assert {store.counts["PUT", name] for name in store.names(".log")} == {1}
+    bases = [name.split("/")[-1][:20] for name in store.names(".log")]
+    assert len(bases) == len(set(bases))
+
+
+def test_empty_pages_of_lists_and_a_new_default_of_the_brokers_hide_no_records(node, store):
+    store.has_versions = True
+    fill(node)
+    martlet(node, "cluster", "set", "log.cleanup.policy=compact", "-y")
+    restart(node)
+    assert read(node, "t") == list(range(400))
+
+
+def test_an_object_without_its_facts_is_reported(node, store):
+    fill(node)
+    del store.objects[store.names("/facts/")[0]]
+    done = martlet(node, "consume", "t", "--offset", "start", "-e", check=False)
+    assert done.returncode != 0 and not done.stdout and "its facts are missing" in node.log.read_text()
+
+
+def test_a_quota_that_is_lifted_holds_nothing_back(node, store):
+    keys = [f"remote.log.manager.{kind}.max.bytes.per.second" for kind in ("copy", "fetch")]
+    martlet(node, "cluster", "set", *(f"{name}=1" for name in keys))
+    create(node, "t")
+    send(node, "t", range(400))
+    until(lambda: store.names(".log"))
+    martlet(node, "cluster", "unset", keys[0])
+    leave_disk(node, "t")
+    waiting = reader(node, "t")
+    until(lambda: metric(node, 'martlet_bucket_bytes_total{operation="read"}'))
+    martlet(node, "cluster", "unset", keys[1])
+    assert numbers(waiting) == list(range(400))
 
 
 def test_a_slow_bucket_delays_nobody_else(node, store):
@@ -123,7 +173,8 @@ def test_an_expired_key_is_read_again_from_the_shared_file(store, make_tiered, t
     (tmp_path / ".aws").mkdir()
 
     def save(name):
-        text = f"[default]\r\naws_access_key_id=no\r\n[brokers]\r\naws_access_key_id = {name}\r\naws_secret_access_key = {SECRET}\r\n"
+        text = f"[default]\r\naws_access_key_id=no\r\n[brokers]\r\naws_access_key_id = {name}\r\n"
+        text += f"aws_secret_access_key = {SECRET}\r\n"
         (tmp_path / ".aws/new").write_text(text, encoding="utf-16")
         (tmp_path / ".aws/new").rename(tmp_path / ".aws/credentials")
     save(KEY)
@@ -146,8 +197,10 @@ def test_temporary_keys_are_fetched_and_renewed(source, store, make_tiered, tmp_
         given.append(f"key{len(given)}")
         store.secrets[given[-1]], store.tokens[given[-1]] = SECRET, "to/ken+"
         end = (datetime.datetime.now(datetime.UTC) + datetime.timedelta(seconds=4)).strftime("%Y-%m-%dT%H:%M:%SZ")
-        fields = {"AccessKeyId": given[-1], "SecretAccessKey": SECRET, "SessionToken": "to/ken+", "Token": "to/ken+", "Expiration": end}
-        return 200, ("".join(f"<{name}>{text}</{name}>" for name, text in fields.items()) if form == "xml" else json.dumps(fields)).encode()
+        fields = {"AccessKeyId": given[-1], "SecretAccessKey": SECRET, "SessionToken": "to/ken+", "Token": "to/ken+",
+                  "Expiration": end}
+        return 200, ("".join(f"<{name}>{text}</{name}>" for name, text in fields.items()) if form == "xml"
+                     else json.dumps(fields)).encode()
     roles = "/latest/meta-data/iam/security-credentials/"
     store.secrets, store.pages = {}, {
         "/": lambda _, body: issue(b"WebIdentityToken=a.b%2Bc" in body and b"RoleArn=arn%3Arole" in body, "xml"),
@@ -157,7 +210,8 @@ def test_temporary_keys_are_fetched_and_renewed(source, store, make_tiered, tmp_
     (tmp_path / "token").write_text("a.b+c\n")
     monkeypatch.delenv("AWS_ACCESS_KEY_ID")
     here, token = f"http://127.0.0.1:{store.port}", str(tmp_path / "token")
-    for name, text in {"WEB_IDENTITY_TOKEN_FILE": token, "ROLE_ARN": "arn:role", "CONTAINER_CREDENTIALS_FULL_URI": f"{here}/container",
+    for name, text in {"WEB_IDENTITY_TOKEN_FILE": token, "ROLE_ARN": "arn:role",
+                       "CONTAINER_CREDENTIALS_FULL_URI": f"{here}/container",
                        "CONTAINER_AUTHORIZATION_TOKEN_FILE": token, "EC2_METADATA_SERVICE_ENDPOINT": here}.items():
         monkeypatch.setenv(f"AWS_{name}", text)
     node = make_tiered(store, f"martlet.remote.credentials={source.replace('identity', 'auto')}")
@@ -169,7 +223,8 @@ def test_temporary_keys_are_fetched_and_renewed(source, store, make_tiered, tmp_
 def test_a_store_with_a_certificate_of_its_own(make_tiered, tmp_path):
     files = (tmp_path / "store.pem", tmp_path / "store.key")
     subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-out", files[0],
-                    "-keyout", files[1], "-subj", "/CN=store", "-addext", "subjectAltName=IP:127.0.0.1"], check=True, capture_output=True)
+                    "-keyout", files[1], "-subj", "/CN=store", "-addext", "subjectAltName=IP:127.0.0.1"], check=True,
+                   capture_output=True)
     store = FaultyStore(files)
     try:
         node = make_tiered(store)

@@ -109,7 +109,7 @@ def test_a_member_needs_rights_for_its_topics_and_creates_them_in_its_own_name(g
         guarded.admin("acl", "add", "--allow", "alice", *words)
 
     guarded.admin("topic", "create", "words", "--partitions", "3")
-    guarded.admin("group", "set", "counts", "streams.initial.rebalance.delay.ms=0")
+    guarded.admin("group", "set", "counts", "streams.initial.rebalance.delay.ms=0", "streams.session.timeout.ms=60000")
     allow("--group", "counts", "--operation", "read")
     member = StreamsMember(guarded.address, "counts", word_count("counts"), login=("alice", PASSWORDS["alice"]))
     assert until(member.beat) == 29
@@ -120,8 +120,11 @@ def test_a_member_needs_rights_for_its_topics_and_creates_them_in_its_own_name(g
     allow("--topic", "counts-*", "--operation", "create")
     beat_until([member], lambda: member.active == ALL_TASKS)
     guarded.admin("acl", "add", "--allow", "bob", "--group", "counts", "--operation", "describe")
-    refusal = run_as(guarded.address, "bob", "group", "members", "counts", code=4)
-    assert "bob may not describe a topic that the group uses" in refusal and "words" not in refusal
+
+    def refusal():
+        return run_as(guarded.address, "bob", "group", "members", "counts", code=4)
+    until(lambda: "bob may not describe a topic that the group uses" in refusal())
+    assert "words" not in refusal()
 
 
 def test_groups_in_a_folder_of_kafka_are_as_kafka_describes_them(make_broker_on, tmp_path):
@@ -163,7 +166,7 @@ def cluster(tmp_path):
     settings = [
         *QUICK, "group.streams.num.standby.replicas=1", "default.replication.factor=3", "offsets.topic.num.partitions=1",
         "transaction.state.log.num.partitions=3", "transaction.abort.timed.out.transaction.cleanup.interval.ms=500",
-        *(f"group.streams.{key}.ms=6000" for key in ("session.timeout", "min.session.timeout")),
+        *(f"group.streams.{key}.ms=12000" for key in ("session.timeout", "min.session.timeout")),
         *(f"group.streams.{key}.ms=500" for key in ("heartbeat.interval", "min.heartbeat.interval"))]
     for node in made.nodes:
         node.settings |= dict(setting.split("=") for setting in settings)

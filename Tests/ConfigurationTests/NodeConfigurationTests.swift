@@ -90,8 +90,8 @@ private func layers(
     }
 
     @Test func `a key that has no effect yet is told of`() throws {
-        let node = try NodeConfiguration(given(["log.local.retention.ms": "5"]))
-        #expect(node.warnings.contains("log.local.retention.ms has no effect: Martlet does not support it"))
+        let node = try NodeConfiguration(given(["log.remote.copy.lag.ms": "5"]))
+        #expect(node.warnings.contains("log.remote.copy.lag.ms has no effect: Martlet does not support it"))
     }
 
     // MARK: Layers

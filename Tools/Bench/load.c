@@ -303,7 +303,8 @@ static int fetch(char **a) {
         // The records' first batches tell where to go on: read their heads from the stream.
         receive_all(fd, before - 4, head + 4, before - 4);
         size_t records = get32(head + before - 4), rest = size + 4 - before;
-        if (records != rest || !records) die("no records");
+        // A response without records and without an error: they are on their way from a bucket.
+        if (records != rest || get32(head + before - 38) >> 16) die("no records");
         while (rest >= 61) {
             char batch[61];
             receive_all(fd, 61, batch, 61);

@@ -17,14 +17,15 @@ NAMES = [f"queue.q{number}" for number in range(QUEUES)]
 
 
 class Node:
-    def __init__(self, folder):
+    def __init__(self, folder, *settings):
         self.folder, self.address = folder, f"127.0.0.1:{free_port()}"
+        self.flags = [word for setting in settings for word in ("--set", setting)]
 
     def start(self, queue=None):
         """Returns the seconds until it has started, and `queue` responds."""
         began = time.monotonic()
         words = [BINARY, "broker", "--set", f"listeners=PLAINTEXT://{self.address}", "--set", f"log.dirs={self.folder}"]
-        self.process = subprocess.Popen(words, stderr=subprocess.PIPE, text=True)
+        self.process = subprocess.Popen(words + self.flags, stderr=subprocess.PIPE, text=True)
         while "started" not in (line := self.process.stderr.readline()):
             assert line, "the broker has ended"
         subprocess.Popen(["cat"], stdin=self.process.stderr, stdout=subprocess.DEVNULL)

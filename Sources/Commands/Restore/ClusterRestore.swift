@@ -17,7 +17,10 @@ struct ClusterRestore {
             Start new nodes with empty log directories, the settings of the bucket, and the id of the lost cluster as cluster.id; with another id
             this command names those in the bucket. It says what comes back and what does not, and asks. The lost cluster must not run any more.
             """,
-        options: [TopicRestore.replicasOption, TopicRestore.dryRunOption, CommandSpec.yesOption],
+        options: [
+            TopicRestore.replicasOption, TopicRestore.dryRunOption,
+            OptionSpec("--force", "Take the bucket over also if a setting or an offset is refused."), CommandSpec.yesOption,
+        ],
         examples: [
             ("martlet cluster restore --dry-run", "say what would come back"),
             ("martlet cluster restore -y", "restore topics, settings, access rules and the offsets of groups"),
@@ -143,6 +146,11 @@ struct ClusterRestore {
             let entity = Dictionary((quota["entity"]?.fields ?? []).map { ($0.name, $0.value.text) }) { $1 }
             let values = Dictionary((quota["values"]?.texts ?? []).map { ($0.name, Double($0.value)) }) { $1 }
             attempt("a quota") { try $0.admin { $0.alterQuotas(of: entity, values, completion: $1) } as Void }
+        }
+        guard failures.isEmpty || arguments.has("--force") else {
+            throw Failure(
+                "this could not be restored:\n  " + failures.joined(separator: "\n  ")
+                    + "\nThe bucket is unchanged. Run this again, or give these up with --force")
         }
         let takeover = ConfigChange(TieringConfiguration.ownerKey, .set, owner)
         try session.admin { $0.alterConfigs(.broker(nil), [takeover], completion: $1) } as Void

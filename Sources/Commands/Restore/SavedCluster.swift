@@ -94,7 +94,11 @@ struct SavedCluster {
         for (path, size) in try list("log/\(id)/") {
             let parts = path.split(separator: "/")
             guard parts.count == 2, let index = Int32(parts[0]) else { continue }
-            if let mark = ObjectFolder.start(named: parts[1]) { starts[index] = max(starts[index] ?? mark, mark) }
+            // Marks come behind the objects of their partition. One above the objects of a later leader is of another history.
+            if let mark = StartMark(parts[1]), lasts[index].map({ $0.epoch <= mark.epoch || $0.end >= mark.offset }) ?? true {
+                starts[index] = max(starts[index] ?? mark.offset, mark.offset)
+                records.lastEpoch = max(records.lastEpoch, mark.epoch)
+            }
             guard let name = ObjectName(parts[1]) else { continue }
             starts[index] = starts[index] ?? name.base
             if lasts[index].map({ ($0.epoch, $0.end) < (name.epoch, name.end) }) ?? true { lasts[index] = name }

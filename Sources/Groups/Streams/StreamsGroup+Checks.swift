@@ -6,10 +6,12 @@ import WireProtocol
 extension StreamsGroup {
     /// The most bytes that a record has besides the texts of the request.
     private static let recordOverhead = 1024
+    private static let idBytesMax = 255
 
     /// Throws if the request is invalid for any group.
     static func check(_ request: StreamsGroupHeartbeatRequest, _ client: GroupClient, _ settings: GroupSettings) throws(GroupError)
     {
+        try checkLimits(request)
         let topology = request.topology.map { Topology($0) }
         try topology?.checkNames()
         let texts: [(String?, String)] = [
@@ -29,6 +31,20 @@ extension StreamsGroup {
         }
         try topology?.checkParts()
         try checkSize(topology?.encodedSize(version: 0) ?? 0, of: "topology", request, settings)
+    }
+
+    /// Our own limits. The id of a subtopology is hashed for each of its tasks.
+    private static func checkLimits(_ request: StreamsGroupHeartbeatRequest) throws(GroupError) {
+        let tasks = [request.activeTasks, request.standbyTasks, request.warmupTasks].compactMap(\.self).joined()
+        let ids = tasks.map(\.subtopologyId) + (request.topology?.subtopologies ?? []).map(\.subtopologyId)
+        guard ids.allSatisfy({ $0.utf8.count <= idBytesMax }) else {
+            throw GroupError(.invalidRequest, "The id of a subtopology is too long: at most \(idBytesMax) bytes are possible.")
+        }
+        guard tasks.reduce(0, { $0 + $1.partitions.count }) <= ConfiguredTopology.readPartitionsMax else {
+            throw GroupError(.invalidRequest, "A member can report at most \(ConfiguredTopology.readPartitionsMax) tasks.")
+        }
+        // An older topology is not compared with that of the group, and only its own topics are checked against access rules.
+        guard request.topology?.epoch ?? 0 >= 0 else { throw GroupError(.invalidRequest, "The topology epoch can't be negative.") }
     }
 
     private static func epochError(_ request: StreamsGroupHeartbeatRequest) -> String? {

@@ -28,7 +28,7 @@ extension StreamsGroup {
         if request.memberEpoch == ConsumerGroupMember.joining { admit(before, replacing: replaced, client, context, &result) }
         if hasChanged { emit(.member(member.id, member.metadata), &result) }
         if isFirst { emit(.topology(counting), &result) }
-        recordTaskOffsets(of: request)
+        recordTaskOffsets(of: request, configured)
         if request.shutdownApplication { requestShutdown(by: member.id, context) }
         recordTopics(configured, context)
         updateEpoch(raises: hasChanged, context, &result)
@@ -74,12 +74,15 @@ extension StreamsGroup {
         history.record(.shutdownRequested, member: memberId, "after a fatal error it asks all members to stop", context.moment)
     }
 
-    /// Keeps the offsets of the tasks of known subtopologies.
-    private mutating func recordTaskOffsets(of request: StreamsGroupHeartbeatRequest) {
+    /// Keeps the offsets of tasks that exist. While that is not known, it keeps a thousand.
+    private mutating func recordTaskOffsets(of request: StreamsGroupHeartbeatRequest, _ configured: ConfiguredTopology) {
         guard request.taskOffsets != nil || request.taskEndOffsets != nil else { return }
         let known = Set((topology?.subtopologies ?? []).map(\.subtopologyId))
         func kept(_ sent: [StreamsGroupHeartbeatRequest.TaskOffset]) -> [TaskId: Int64] {
-            let entries = sent.lazy.filter { known.contains($0.subtopologyId) }.prefix(ConfiguredTopology.readPartitionsMax)
+            let entries =
+                configured.problem == nil
+                ? sent.filter { (0..<(configured.taskCounts[$0.subtopologyId] ?? 0)).contains(Int($0.partition)) }
+                : Array(sent.lazy.filter { known.contains($0.subtopologyId) }.prefix(1000))
             return Dictionary(entries.map { (TaskId($0.subtopologyId, $0.partition), $0.offset) }) { first, _ in first }
         }
         var offsets = taskOffsets[request.memberId] ?? TaskOffsets()

@@ -1,7 +1,7 @@
 // The names in the bucket. Each begins with the id of the cluster:
 //
 //     log/<id>/<partition>/<base>-<end>-<epoch>-<time>-<random>.log    whole batches, as in a .log file
-//     log/<id>/<partition>/start-<offset>                              empty: the log start offset, where no object begins
+//     log/<id>/<partition>/start-<epoch>-<offset>                      empty: the log start offset, where no object begins
 //     facts/<id>/<partition>/<base>-<end>-<epoch>-<time>-<random>      `ObjectFacts`
 //     topics/<id>, cluster/<time>, offsets/<kind>-<number>             JSON, for restores
 //     owner                                                            a word that only this cluster knows
@@ -46,6 +46,31 @@ package struct ObjectName: Hashable, Sendable, CustomStringConvertible {
     }
 }
 
+/// A log start offset that the leader of `epoch` has recorded. In a list the last one counts.
+package struct StartMark: Hashable, Sendable, CustomStringConvertible {
+    package var epoch: LeaderEpoch
+    package var offset: Offset
+
+    package init(_ offset: Offset, epoch: LeaderEpoch) { (self.epoch, self.offset) = (epoch, offset) }
+
+    /// Reads the last part of a name.
+    package init?(_ text: some StringProtocol) {
+        let parts = text.split(separator: "-")
+        guard parts.count == 3, let epoch = Int32(parts[1]), let offset = Int64(parts[2]),
+            SegmentFiles.bases.contains(Offset(offset))
+        else { return nil }
+        self.init(Offset(offset), epoch: LeaderEpoch(epoch))
+        guard text == description else { return nil }
+    }
+
+    package var description: String { "start-\(padded(epoch.rawValue, 10))-\(padded(offset.rawValue, 20))" }
+
+    /// What it means for a log with `epochs`. Records of later leaders stay: after an unclean election they can have lower offsets.
+    package func offset(in epochs: LeaderEpochs) -> Offset {
+        min(offset, epochs.entries.first { $0.epoch > epoch }?.start ?? offset)
+    }
+}
+
 private func padded(_ number: some BinaryInteger, _ width: Int, radix: Int = 10) -> String {
     let digits = String(max(0, number), radix: radix)
     return String(repeating: "0", count: max(0, width - digits.utf8.count)) + digits
@@ -62,13 +87,7 @@ package struct ObjectFolder: Hashable, Sendable {
 
     package func log(_ name: ObjectName) -> String { logs + "\(name).log" }
     package func facts(_ name: ObjectName) -> String { facts + "\(name)" }
-    package func start(_ offset: Offset) -> String { logs + "start-" + padded(offset.rawValue, 20) }
-
-    /// Reads the last part of a name that `start` has made.
-    package static func start(named text: some StringProtocol) -> Offset? {
-        guard text.hasPrefix("start-"), let offset = Int64(text.dropFirst(6)).map({ Offset($0) }) else { return nil }
-        return SegmentFiles.bases.contains(offset) ? offset : nil
-    }
+    package func start(_ mark: StartMark) -> String { logs + "\(mark)" }
 
     /// The name of the cluster's description at `time`.
     package static func cluster(at time: Timestamp) -> String { "cluster/" + padded(time.milliseconds, 19) }

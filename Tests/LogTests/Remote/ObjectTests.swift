@@ -26,6 +26,18 @@ import Testing
         }
     }
 
+    @Test func `a mark of the start spares the records of later leaders`() {
+        let mark = StartMark(Offset(1000), epoch: LeaderEpoch(3))
+        #expect(StartMark("\(mark)") == mark && StartMark("start-3-1000") == nil && StartMark("\(object(7, 90).name)") == nil)
+        for (next, expected) in [(500, 500), (1000, 1000), (2000, 1000)] as [(Int64, Int64)] {
+            var epochs = LeaderEpochs()
+            epochs.learn(LeaderEpoch(3), at: .zero)
+            #expect(mark.offset(in: epochs) == mark.offset)
+            epochs.learn(LeaderEpoch(4), at: Offset(next))
+            #expect(mark.offset(in: epochs) == Offset(expected))
+        }
+    }
+
     @Test func `a list of overlapping objects has each offset that one of them has`() {
         var random = SeededRandom(seed: 1)
         for _ in 0..<300 {

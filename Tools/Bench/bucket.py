@@ -1,0 +1,122 @@
+"""Old records in SeaweedFS and MinIO, on the same cores: GIGABYTES pass through a disk that keeps 256 MiB, and are read again.
+And PARTITIONS that get a new leader at once are read from the bucket.
+"""
+import contextlib
+import json
+import os
+import pathlib
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+
+from confluent_kafka import Consumer, Producer, TopicPartition
+
+from broker import forget
+from delays import row
+from measuring import ROOT, ROUNDS, TOOLS, run_load
+from queues import Node
+
+sys.path.append(str(ROOT / "Tests/Compatibility"))
+import stores  # noqa: E402
+
+GIGABYTES = float(os.environ.get("GIGABYTES", "5"))
+PARTITIONS = int(os.environ.get("PARTITIONS", "10000"))
+KINDS = os.environ.get("STORES", " ".join(stores.PROGRAMS)).split()
+# Batches have 65 records of 1,000 bytes.
+BATCH = 65_000
+
+
+@contextlib.contextmanager
+def tiered(kind, *settings):
+    with tempfile.TemporaryDirectory() as folder:
+        store = stores.RealStore(kind, pathlib.Path(folder) / "store")
+        key = [f"rsm.config.storage.aws.{pair}" for pair in (f"access.key.id={stores.KEY}", f"secret.access.key={stores.SECRET}")]
+        node = Node(f"{folder}/data", *store.settings, *key, *settings)
+        try:
+            node.start()
+            yield node
+        finally:
+            node.stop()
+            store.close()
+
+
+def load(node, kind, topic, *arguments):
+    return run_load(kind, node.address.split(":")[1], topic, *arguments)
+
+
+def beside_reader(node, topic):
+    """The p99 of a producer in microseconds, while 1.2 GB of `topic` are read at 200 MB/s from disks that nothing is cached of."""
+    node.stop()
+    forget(pathlib.Path(node.folder).parent)
+    node.start()
+    load(node, "produce", "small", 1, 1, 65, 10, 100, 1000)
+    words = [TOOLS / "load", "fetch", node.address.split(":")[1], topic, "1048576", "1200000000", "200000000"]
+    reader = subprocess.Popen(words, stdout=subprocess.PIPE)
+    paced = load(node, "produce", "small", 1, 1, 65, 10, 5000, 1000)
+    assert json.loads(reader.communicate()[0])["bytes"] >= 1.2e9
+    return paced["p99"]
+
+
+def write(node):
+    """In ten parts, with a kill after each second one. Returns the most MiB that the disk has had after a part."""
+    most = 0
+    for part in range(10):
+        load(node, "produce", "old", 4, 5, 65, 1000, int(GIGABYTES * 1e8 / BATCH) // 4 * 4 + 4, 0)
+        most = max(most, node.disk())
+        if part % 2:
+            node.process.kill()
+            node.process.wait()
+            node.start()
+        while node.disk() > 450:
+            time.sleep(0.2)
+    return most
+
+
+def through(kind):
+    with tiered(kind, "log.retention.check.interval.ms=1000") as node:
+        node.command("topic", "create", "old", "-c", "remote.storage.enable=true", "-c", f"local.retention.bytes={256 << 20}")
+        began = time.monotonic()
+        most = write(node)
+        row(f"{kind}: {GIGABYTES:g} GB written and uploaded, with five kills: MB/s",
+            round(GIGABYTES * 1000 / (time.monotonic() - began)))
+        row(f"{kind}: MiB on the disk, at most / at the end", f"{most} / {node.disk()}")
+        forget(pathlib.Path(node.folder).parent)
+        read = load(node, "fetch", "old", 1 << 20, int(GIGABYTES * 1e9), 0)
+        row(f"{kind}: all read from the start: MB/s", round(read["bytes"] / read["seconds"] / 1e6))
+        row(f"{kind}: MiB of memory after that", round(node.memory("RssAnon")))
+        for topic in ("local", "small"):
+            node.command("topic", "create", topic)
+        load(node, "produce", "local", 4, 5, 65, 1000, 20_000, 0)
+        pairs = [[beside_reader(node, topic) for topic in ("local", "old")] for _ in range(ROUNDS)]
+        local, old = (round(statistics.median(side)) for side in zip(*pairs, strict=True))
+        row(f"{kind}: produce beside a reader at 200 MB/s of the disk / of the bucket: p99 us", f"{local:,} / {old:,}")
+
+
+def many(kind):
+    with tiered(kind, "martlet.remote.roll.ms=60000") as node:
+        settings = ["-c", "remote.storage.enable=true", "-c", "local.retention.ms=1", "--timeout", "300s"]
+        node.command("topic", "create", "many", "--partitions", str(PARTITIONS), *settings)
+        producer = Producer({"bootstrap.servers": node.address, "log_level": 0})
+        for partition in range(PARTITIONS):
+            producer.produce("many", bytes(1000), partition=partition)
+        assert producer.flush(300) == 0
+        del producer
+        while len(list(pathlib.Path(node.folder).glob("many-*/local-start-offset"))) < PARTITIONS:
+            time.sleep(5)
+        node.stop()
+        began = time.monotonic()
+        node.start()
+        consumer = Consumer({"bootstrap.servers": node.address, "group.id": "reader", "enable.auto.commit": False, "log_level": 0})
+        consumer.assign([TopicPartition("many", partition, 0) for partition in range(PARTITIONS)])
+        read = set()
+        while len(read) < PARTITIONS:
+            read |= {message.partition() for message in consumer.consume(1000, 0.2) if message.error() is None}
+        row(f"{kind}: from a start to a record of each of {PARTITIONS:,} partitions in the bucket: s",
+            round(time.monotonic() - began))
+        row(f"{kind}: MiB of memory after that", round(node.memory("RssAnon")))
+        consumer.close()
+
+
+PARTS = {"bucket": lambda: [through(kind) for kind in KINDS], "bucket-partitions": lambda: [many(kind) for kind in KINDS]}
