@@ -213,8 +213,8 @@ static int prepare(void *handle, stream *one, struct curl_slist *headers, char *
     const martlet_web_transfer *transfer = one->transfer;
 #define SET(option, value) if (curl.easy_setopt(handle, OPTION_##option, value)) return 0;
     SET(URL, transfer->url) SET(PROTOCOLS_STR, "http,https") SET(ERRORBUFFER, reason) SET(NOSIGNAL, 1L) SET(HTTPHEADER, headers)
-    SET(CONNECTTIMEOUT_MS, 1000L * (transfer->patience_seconds < 10 ? transfer->patience_seconds : 10))
-    SET(LOW_SPEED_LIMIT, 1L) SET(LOW_SPEED_TIME, (long)transfer->patience_seconds) SET(HTTP_VERSION, (long)HTTP_1_1)
+    SET(CONNECTTIMEOUT_MS, 1000L * (transfer->timeout_seconds < 10 ? transfer->timeout_seconds : 10))
+    SET(LOW_SPEED_LIMIT, 1L) SET(LOW_SPEED_TIME, (long)transfer->timeout_seconds) SET(HTTP_VERSION, (long)HTTP_1_1)
     SET(SUPPRESS_CONNECT_HEADERS, 1L) SET(BUFFERSIZE, 256L << 10) SET(CUSTOMREQUEST, transfer->method)
     SET(WRITEFUNCTION, take_body) SET(WRITEDATA, one) SET(HEADERFUNCTION, take_header) SET(HEADERDATA, one)
     if (transfer->trusted) SET(CAINFO, transfer->trusted)

@@ -163,7 +163,7 @@ final class Credentials: Sendable {
 
     private func ask(_ request: WebTransfer, _ address: String) throws(BucketError) -> WebTransfer.Response {
         var request = request
-        request.patience = 10
+        request.timeoutSeconds = 10
         let response: WebTransfer.Response
         do throws(WebTransfer.Failure) {
             response = try request.perform()

@@ -15,7 +15,7 @@ import Replicas
 import Synchronization
 
 final class PieceCache {
-    private static let patience = Duration.seconds(10)
+    private static let keptTime = Duration.seconds(10)
     private static let lifetime = Duration.seconds(300)
     private static let factsBytesMax = 16 << 20
     /// Held while the file of a new piece has its name.
@@ -48,7 +48,7 @@ final class PieceCache {
         let limit = min(service.context.replicas.dynamicInt("martlet.remote.cache.bytes"), free / 2 + byteCount / 2)
         while count > 0, byteCount + size > limit || count >= countMax {
             let spare = pieces.indices.filter {
-                pieces[$0].cached.piece.isPassed.load(ordering: .relaxed) || age($0) >= PieceCache.patience
+                pieces[$0].cached.piece.isPassed.load(ordering: .relaxed) || age($0) >= PieceCache.keptTime
             }
             guard let oldest = spare.max(by: { age($0) < age($1) }) else { return nil }
             remove(oldest)

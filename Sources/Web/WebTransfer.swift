@@ -25,7 +25,7 @@ package struct WebTransfer {
     /// A file in PEM with the certificates that are trusted; nil for those of the system.
     package var trustedFile: String?
     /// The request fails when nothing has moved for so many seconds.
-    package var patience = 30
+    package var timeoutSeconds = 30
     /// Whether it passes by the proxies of the environment.
     package var isDirect = false
     /// The body, and a function that returns at most `count` bytes of it; none ends the request.
@@ -77,7 +77,7 @@ package struct WebTransfer {
         let status = unsafe [method, address, lines, trustedFile ?? ""].withCStrings { texts in
             var transfer = unsafe martlet_web_transfer(
                 method: texts[0], url: texts[1], headers: texts[2], trusted: trustedFile == nil ? nil : texts[3],
-                size: Int64(source?.size ?? -1), rate: Int64(bytesPerSecond ?? 0), patience_seconds: Int32(clamping: patience),
+                size: Int64(source?.size ?? -1), rate: Int64(bytesPerSecond ?? 0), timeout_seconds: Int32(clamping: timeoutSeconds),
                 is_direct: isDirect ? 1 : 0, argument: Unmanaged.passUnretained(running).toOpaque(), give: WebTransfer.give,
                 take: WebTransfer.take)
             return unsafe martlet_web_perform(&transfer, &reason)

@@ -260,7 +260,7 @@ def test_a_lost_cluster_comes_back_with_its_settings_and_offsets(node, store, ma
     martlet(node, "queue", "create", "jobs")
     martlet(node, "topic", "set", "queue.jobs", "remote.storage.enable=true")
     martlet(node, "cluster", "set", "message.max.bytes=2000000")
-    martlet(node, "quota", "set", "--client-id", "greedy", "producer_byte_rate=1000000")
+    martlet(node, "quota", "set", "--client-id", "greedy", "--produce", "1MB")
     for topic in ["t", "queue.jobs"]:
         send(node, topic, range(30))
     worker = share_consumer(node.address, "queue.jobs", "queue.jobs")

@@ -144,6 +144,7 @@ import Testing
             if file.room == "Records", file.path.contains("/Compression/") { continue }
             // Each wraps a library.
             if file.path == "Sources/Groups/Consumer/Xxh3.swift" { continue }
+            if file.path == "Sources/S3/Digest.swift" { continue }
             if file.path == "Sources/Patterns/NamePattern.swift" { continue }
             if file.path == "Sources/Patterns/JavaPattern.swift" { continue }
             for (index, line) in file.lines.enumerated() {

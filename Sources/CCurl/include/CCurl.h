@@ -37,7 +37,7 @@ typedef struct {
     /// Limit of the bytes that are sent in a second; 0 for none.
     long long rate;
     /// The request fails when nothing has moved for so long.
-    int patience_seconds;
+    int timeout_seconds;
     /// No proxy of the environment is used.
     int is_direct;
     void *argument;

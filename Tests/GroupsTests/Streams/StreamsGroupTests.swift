@@ -72,6 +72,17 @@ import WireProtocol
         #expect(try coordinator.send(Heartbeat("a", 0)).response.errorCode == .none)
     }
 
+    @Test func `long ids, too many tasks and a negative epoch of the topology are refused`() throws {
+        let coordinator = TestCoordinator.streams(["t": 1])
+        let long = try join(coordinator, [.part(String(repeating: "s", count: 256), reads: ["t"])])
+        #expect(long.response.errorMessage?.contains("at most 255 bytes") == true)
+        #expect(try coordinator.send(Heartbeat("a", 0)).response.errorCode == .none)
+        #expect(try coordinator.send(Heartbeat("b", 0, topology: .init { $0.epoch = -1 })).response.errorCode == .invalidRequest)
+        var many = Heartbeat("a", 1, owned: [:])
+        many.activeTasks = [.init { ($0.subtopologyId, $0.partitions) = ("0", Array(0...50_000)) }]
+        #expect(try coordinator.send(many).response.errorMessage?.contains("at most 50000 tasks") == true)
+    }
+
     @Test func `a source that grows stops the group until the internal topics have grown`() throws {
         let coordinator = TestCoordinator.streams(["t": 1, "r": 1, "c": 1])
         let tasks = try coordinator.send(Heartbeat("a", 0, topology: .counts)).response.tasks
