@@ -31,7 +31,7 @@ final class BucketOracle {
 
     init(_ cluster: QueueCluster, _ bucket: VirtualBucket) {
         (self.cluster, self.bucket) = (cluster, bucket)
-        bucket.onRequest = { [unowned self] machine, request, _ in check(request, from: machine) }
+        bucket.onRequest = { [unowned self] machine, request in check(request, from: machine) }
     }
 
     func violate(_ text: String) {
@@ -62,9 +62,11 @@ final class BucketOracle {
             if name.end > replica.highWatermark {
                 violate("\(machine.name) uploads \(name), and has committed \(replica.highWatermark)")
             }
+        }
+        if case .put(let path, _, _) = request, path.contains("/facts/") {
             lives.append(machine.life)
             let writer = ObjectIdentifier(machine.life)
-            if writers.updateValue(writer, forKey: path) ?? writer != writer { violate("two processes write \(name)") }
+            if writers.updateValue(writer, forKey: path) ?? writer != writer { violate("two processes write \(path)") }
         }
         guard case .delete(let path) = request, let name = BucketOracle.object(path) else { return }
         for other in cluster.brokers where replica.leader?.inSync.contains(where: { "n\($0)" == other.name }) ?? false {

@@ -29,7 +29,7 @@ package final class BucketWorld {
                 ("broker.heartbeat.interval.ms", "1000"),
                 ("follower.fetch.last.tiered.offset.enable", "\(seed.isMultiple(of: 3))"),
                 // The segments of the replicas end at different offsets.
-                ("log.roll.ms", ["n2": "700", "n3": "4000"][node] ?? "4000"),
+                ("log.roll.ms", node == "n\(2 + seed % 4)" ? "700" : "4000"),
             ]
         }
         bucket = VirtualBucket(cluster.world)
@@ -86,7 +86,11 @@ package final class BucketWorld {
             world.pass(seconds: 2)
         case 2:
             if world.chance(50) { bucket.outage = .unreachable } else { bucket.refusal = world.chance(50) ? .full : .denied }
-            world.pass(seconds: 8)
+            world.pass(seconds: 6)
+            // Its successor wants to upload the same records.
+            leader.stop()
+            leader.start()
+            world.pass(seconds: 2)
         case 3:
             if world.chance(50) { bucket.outage = .unreachable }
             anybody.kill(power: true)
@@ -108,7 +112,9 @@ package final class BucketWorld {
         else {
             return
         }
-        let offset = start + Int64(world.number(in: 1...Int(end - start)))
+        // The last records are not uploaded yet.
+        let count = Int(end - start)
+        let offset = end + Int64(-world.number(in: 0...(world.chance(70) ? min(count - 1, 5) : count - 1)))
         oracle.deletedEnd = max(oracle.deletedEnd, offset)
         let request = DeleteRecordsRequest {
             $0.topics = [.init { ($0.name, $0.partitions) = (BucketWorld.topic, [.init { $0.offset = offset.rawValue }]) }]
@@ -124,11 +130,11 @@ package final class BucketWorld {
         guard world.repeated({ cluster.configure(BucketWorld.topic, "unclean.leader.election.enable", "true") }),
             world.repeated({ cluster.configure(BucketWorld.topic, throttled, "0:\(others[0].name.dropFirst())") })
         else { return oracle.violate("a topic cannot be configured") }
-        bucket.outage = .unreachable
+        (bucket.outage, clients.acks) = (.unreachable, 1)
         world.pass(seconds: 3)
         cluster.separate(others[0], from: cluster.brokers, for: 6_000_000_000)
         world.pass(seconds: 7)
-        if world.chance(30) { deleteRecords(below: BucketOracle.replica(on: others[0])?.highWatermark) }
+        if world.chance(40) { deleteRecords(below: BucketOracle.replica(on: others[0])?.highWatermark) }
         (bucket.outage, clients.isProducing) = (nil, false)
         world.pass(seconds: 8)
         clients.isReading = false

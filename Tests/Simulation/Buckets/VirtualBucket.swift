@@ -17,8 +17,8 @@ final class VirtualBucket: @unchecked Sendable {
     /// What all requests get, and what writes get.
     var outage: BucketError.Kind?
     var refusal: BucketError.Kind?
-    /// Sees each request when a machine sends it, with the bytes that it writes.
-    var onRequest: (Machine, BucketRequest, [UInt8]) -> Void = { _, _, _ in }
+    /// Sees each request when a machine sends it.
+    var onRequest: (Machine, BucketRequest) -> Void = { _, _ in }
 
     init(_ world: World) { self.world = world }
 
@@ -50,8 +50,8 @@ final class VirtualBucket: @unchecked Sendable {
                 return answer(.failure(BucketError(.localFailure)))
             }
         }
+        onRequest(machine, request)
         if let kind = outage ?? (request.operation == .write ? refusal : nil) { return answer(.failure(BucketError(kind))) }
-        onRequest(machine, request, bytes)
         let fate = world.chance(faultRate) ? world.number(in: 1...5) : 0
         let late = { [self] in
             if request.operation != .read { world.after(world.delay(upTo: 15_000_000)) { _ = self.perform(request, bytes) } }
