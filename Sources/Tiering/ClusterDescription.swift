@@ -1,6 +1,7 @@
 // What a restore needs of the metadata, as JSON, and without secrets. `Docs/data-files.md` has the fields.
 
 import Access
+import Balance
 import Basics
 import Bytes
 import ClusterImage
@@ -45,7 +46,8 @@ struct ClusterDescription {
     }
 
     private func cluster(_ topics: [Json]) -> Json {
-        let groups = image.configurations.keys.filter { $0.kind == .group && !DefinitionShard.isOne($0.name) }.map(\.name).sorted()
+        let groups = image.configurations.keys.filter { $0.kind == .group }.map(\.name)
+            .filter { !DefinitionShard.isOne($0) && $0 != BalanceLedger.group }.sorted()
         let rules = image.securityRecords.sorted { $0.key < $1.key }.compactMap { _, record -> Json? in
             guard case .accessControlEntry(let rule) = record else { return nil }
             return .object([

@@ -71,6 +71,9 @@ enum ClusterDrain {
     /// Tells the balance, unless it is off, so that it does not undo the moves.
     private static func keepDrained(_ broker: NodeId, of drain: BalanceBroker.Drain, _ session: Session) throws {
         let report: Result<BalanceReport?, ClientError> = session.result { $0.describeBalance(completion: $1) }
+        if case .failure(let error) = report {
+            session.printDiagnostic("cannot tell whether the balance is on (\(error)); if so, set \(drainKey) for broker \(broker)")
+        }
         guard let mode = (try? report.get())?.mode, mode != .off else { return }
         do {
             try alter(broker, ConfigChange(drainKey, .set, drain.rawValue), by: .any, session)
