@@ -121,7 +121,8 @@ private struct LoadSample: Sendable {
         let configured = service.dynamicInt(BalanceSettings.capacityKey)
         let capacity = configured > 0 ? configured : disks.reduce(0) { $0 + $1.total }
         // A new replica may get any log directory, and gets none while one is offline.
-        let room = disks.count < service.local.folders.count ? 0 : disks.map { max(0, min($0.free, $0.total)) }.min() ?? 0
+        let isWhole = disks.count == service.local.folders.count && service.local.unopened.isEmpty
+        let room = isWhole ? disks.map { max(0, min($0.free, $0.total)) }.min() ?? 0 : 0
         let usable = replicas.reduce(0) { $0 + $1.size } + room * disks.count
         let largest = replicas.sorted { ($1.size, $0.id) < ($0.size, $1.id) }.prefix(BalanceLoads.replicasMax)
         return BalanceLoads.Load {
