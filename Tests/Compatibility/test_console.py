@@ -583,7 +583,12 @@ def test_names_and_records_like_markup_stay_text(shop, browser):
 # Who may come in
 
 def port(broker):
-    return admin_port(broker)
+    """A broker listens a moment before its console is there."""
+    number = admin_port(broker)
+    if getattr(broker, "console_port", None) != number:
+        until(lambda: b"The node opens its logs" not in ask(number, "/console/")[2])
+        broker.console_port = number
+    return number
 
 
 def post(broker, screen, /, headers=None, cookie=None, **form):
