@@ -24,6 +24,10 @@ final class ShareFetchOperation {
         case complete
     }
 
+    /// A broker without a session confirms its leadership with a write for each partition. Of those without records a fetch asks for so
+    /// many: they show whether the client must look for other leaders. All of them could keep the broker too busy to get its session back.
+    private static let emptyConfirmationsMax = 16
+
     private let group: LocalShareGroup
     private let request: ShareRequest
     private let demand: ShareDemand
@@ -34,6 +38,7 @@ final class ShareFetchOperation {
     private var timer: TimerToken?
     private var deliveries: [TopicIdPartition: ShareDelivery] = [:]
     private var errors: [TopicIdPartition: ErrorCode] = [:]
+    private var emptyConfirmations: Set<TopicIdPartition> = []
     /// Nil until all acknowledgements are stored or refused.
     private var acknowledged: [(key: TopicIdPartition, ShareResult)]?
 
@@ -114,6 +119,12 @@ final class ShareFetchOperation {
 
     private var isDue: Bool { group.loop.now >= deadline }
 
+    private func needsConfirmation(_ partition: SharePartitionLeader) -> Bool {
+        if partition.mayHaveRecords { return true }
+        if emptyConfirmations.count < ShareFetchOperation.emptyConfirmationsMax { emptyConfirmations.insert(partition.key) }
+        return emptyConfirmations.contains(partition.key)
+    }
+
     /// Returns whether the partition gave records.
     private func read(_ partition: SharePartitionLeader, _ budget: inout ShareBudget) throws(ShareReadError) -> Bool {
         switch partition.state {
@@ -125,6 +136,7 @@ final class ShareFetchOperation {
         case .active: if partition.isVerifying { return false }
         }
         guard partition.isConfirmed else {
+            guard needsConfirmation(partition) else { return false }
             partition.confirm()
             // Other brokers may know another leader. A client repeats such a request at once, so that it waits as for records.
             if isDue { throw .failed(.notLeaderOrFollower) }

@@ -62,6 +62,12 @@ extension SharePartitionLeader {
     /// The end of what members may get.
     var readableEnd: Offset { group.settings.isCommittedOnly ? replica.lastStableOffset : replica.highWatermark }
 
+    /// False if no member can get a record now. Records whose expiries are not read yet count.
+    var mayHaveRecords: Bool {
+        let end = readableEnd.rawValue
+        return window.expiriesEnd < end || window.deliverable(from: window.startOffset).map { $0.0 < end } ?? false
+    }
+
     /// Gives `holder` records within `budget`.
     func deliver(to holder: Int32, _ budget: ShareBudget) throws(ShareReadError) -> ShareDelivery {
         window.updateLogStart(replica.log.startOffset.rawValue)

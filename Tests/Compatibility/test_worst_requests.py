@@ -241,9 +241,11 @@ def test_a_share_group_looks_at_each_of_its_partitions_once(tmp_path):
     """When the state of one has come, it does not look at all others again."""
     commands = [["topic", "create", "wide", "-p", "1000"], ["group", "set", "workers", "share.auto.offset.reset=earliest"],
                 ["produce", "wide", "-p", "999"]]
-    with counted_broker(tmp_path / "data", *commands) as broker:
+    # Under valgrind a turn of the loop can take longer than these by default, and work that is repeated then would count, too.
+    settings = ["broker.session.timeout.ms=600000", "share.coordinator.write.timeout.ms=600000"]
+    with counted_broker(tmp_path / "data", *commands, settings=settings) as broker:
         consumer = share_consumer(broker.address, "workers", "wide")
-        cost = broker.of_loop(lambda: until(lambda: consumer.poll(1)))
+        cost = broker.of_loop(lambda: until(lambda: consumer.poll(1), 300))
         consumer.close()
         assert cost < SHARE_BOUND, cost
 

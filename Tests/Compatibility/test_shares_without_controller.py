@@ -1,0 +1,65 @@
+"""A broker that has lost its controller confirms by writes of share states that it still leads."""
+import pytest
+from admin_listener import admin_port, ask
+from confluent_kafka import Consumer, Producer, TopicPartition
+from conftest import free_port, until
+from share_groups import SETTINGS, martlet, share_consumer
+from test_queues import take
+from test_quorum import cluster, live, make_node  # noqa: F401
+
+# ruff: noqa: F811
+PARTITIONS = 150
+
+
+@pytest.fixture
+def nodes(make_node):
+    port = free_port()
+    voters = {"controller_quorum_voters": f"1@127.0.0.1:{port}"}
+    controller = make_node(port, process_roles="controller", listeners=f"CONTROLLER://127.0.0.1:{port}", **voters)
+    broker = make_node(martlet_admin_listener="http://127.0.0.1:0", offsets_topic_num_partitions=1,
+                       offsets_topic_replication_factor=1,
+                       share_coordinator_state_topic_num_partitions=1, share_coordinator_state_topic_replication_factor=1,
+                       share_coordinator_state_topic_min_isr=1, **voters, **dict(setting.split("=") for setting in SETTINGS))
+    controller.start()
+    broker.start()
+    until(lambda: live(broker.address))
+    return controller, broker
+
+
+def test_a_fetch_confirms_few_of_its_empty_partitions(nodes):
+    """A write for each of them kept a slow broker so busy that it never got its session back."""
+    controller, broker = nodes
+    martlet(broker, "topic", "create", "wide", "-p", str(PARTITIONS))
+    martlet(broker, "group", "set", "workers", "share.auto.offset.reset=earliest")
+    producer = Producer({"bootstrap.servers": broker.address, "log_level": 0})
+
+    def send(partitions):
+        for partition in partitions:
+            producer.produce("wide", "job", partition=partition)
+        assert producer.flush(120) == 0
+
+    send(range(PARTITIONS))
+    worker = share_consumer(broker.address, "workers", "wide", max_poll_records=PARTITIONS)
+    assert len(take(worker, PARTITIONS)) == PARTITIONS
+    states = Consumer({"bootstrap.servers": broker.address, "group.id": "unused", "log_level": 0})
+
+    def writes():
+        return states.get_watermark_offsets(TopicPartition("__share_group_state", 0), 60)[1]
+
+    def fetches():
+        lines = ask(admin_port(broker), "/metrics")[2].decode().splitlines()
+        return next(float(line.split()[-1]) for line in lines if line.startswith('martlet_requests_total{api="ShareFetch"'))
+
+    def fetch_until(condition):
+        until(lambda: not worker.poll(0.1) and condition())
+
+    stored = writes()
+    controller.kill()
+    fetch_until(lambda: writes() > stored + 20)
+    first_fetch, first_write = fetches(), writes()
+    fetch_until(lambda: fetches() >= first_fetch + 4)
+    assert writes() - first_write <= 16 * (fetches() - first_fetch + 2)
+    send([PARTITIONS - 1])
+    assert take(worker, 1) == ["job"]
+    worker.close()
+    states.close()
