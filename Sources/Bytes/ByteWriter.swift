@@ -142,6 +142,8 @@ package struct ByteWriter: ~Copyable {
     /// Appends a range of a file.
     package mutating func splice(_ region: FileRegion) {
         guard region.count > 0 else { return }
+        // For what lies before the region and behind it.
+        if pieces.isEmpty { pieces.reserveCapacity(3) }
         endPiece()
         pieces.append(.file(region))
         before += region.count

@@ -215,13 +215,13 @@ static int prepare(void *handle, stream *one, struct curl_slist *headers, char *
     SET(URL, transfer->url) SET(PROTOCOLS_STR, "http,https") SET(ERRORBUFFER, reason) SET(NOSIGNAL, 1L) SET(HTTPHEADER, headers)
     SET(CONNECTTIMEOUT_MS, 1000L * (transfer->timeout_seconds < 10 ? transfer->timeout_seconds : 10))
     SET(LOW_SPEED_LIMIT, 1L) SET(LOW_SPEED_TIME, (long)transfer->timeout_seconds) SET(HTTP_VERSION, (long)HTTP_1_1)
-    SET(SUPPRESS_CONNECT_HEADERS, 1L) SET(BUFFERSIZE, 256L << 10) SET(CUSTOMREQUEST, transfer->method)
+    SET(SUPPRESS_CONNECT_HEADERS, 1L) SET(BUFFERSIZE, 128L << 10) SET(CUSTOMREQUEST, transfer->method)
     SET(WRITEFUNCTION, take_body) SET(WRITEDATA, one) SET(HEADERFUNCTION, take_header) SET(HEADERDATA, one)
     if (transfer->trusted) SET(CAINFO, transfer->trusted)
     if (transfer->is_direct) SET(NOPROXY, "*")
     if (transfer->size < 0) return 1;
     SET(UPLOAD, 1L) SET(INFILESIZE_LARGE, transfer->size) SET(MAX_SEND_SPEED_LARGE, transfer->rate)
-    SET(UPLOAD_BUFFERSIZE, transfer->rate ? 16L << 10 : 256L << 10)
+    SET(UPLOAD_BUFFERSIZE, transfer->rate ? 16L << 10 : 128L << 10)
     SET(READFUNCTION, give_body) SET(READDATA, one) SET(SEEKFUNCTION, seek_body) SET(SEEKDATA, one)
 #undef SET
     return 1;

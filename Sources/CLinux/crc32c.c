@@ -110,10 +110,14 @@ HARDWARE static const uint8_t *three_streams(
     while (*count >= 3 * stride) {
         uint64_t b = 0, c = 0;
         const uint8_t *end = next + stride;
-        for (; next < end; next += 8) {
-            a = STEP8(a, load8(next));
-            b = STEP8(b, load8(next + stride));
-            c = STEP8(c, load8(next + 2 * stride));
+        for (; next < end; next += 64) {
+            // The next block: the processor does not foresee streams as short as these, and a large batch is in no cache.
+            for (size_t stream = 3; stream < 6; stream++) __builtin_prefetch((const void *)((uintptr_t)next + stream * stride));
+            for (size_t at = 0; at < 64; at += 8) {
+                a = STEP8(a, load8(next + at));
+                b = STEP8(b, load8(next + at + stride));
+                c = STEP8(c, load8(next + at + 2 * stride));
+            }
         }
         a = shift(table, (uint32_t)a) ^ (uint32_t)b;
         a = shift(table, (uint32_t)a) ^ (uint32_t)c;

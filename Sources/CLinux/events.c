@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
+#include <sched.h>
 #include <signal.h>
 #include <stdatomic.h>
 #include <string.h>
@@ -134,6 +135,22 @@ int martlet_signal_next(int descriptor) {
 }
 
 int martlet_ignore_broken_pipes(void) { return signal(SIGPIPE, SIG_IGN) == SIG_ERR ? -errno : 0; }
+
+void martlet_shorten_time_slice(uint64_t nanoseconds) {
+    // The kernel's struct sched_attr, which older C libraries lack.
+    struct {
+        uint32_t size, policy;
+        uint64_t flags;
+        int32_t nice;
+        uint32_t priority;
+        uint64_t runtime, deadline, period;
+    } attributes = {0};
+    if (syscall(SYS_sched_getattr, 0, &attributes, sizeof attributes, 0) || attributes.policy != SCHED_OTHER) return;
+    attributes.runtime = nanoseconds;
+    // SCHED_FLAG_RESET_ON_FORK: threads that this one starts get the usual slice.
+    attributes.flags = 1;
+    syscall(SYS_sched_setattr, 0, &attributes, 0);
+}
 
 void martlet_name_thread(unsigned long thread, const char *name) {
     char kept[16];

@@ -1,6 +1,10 @@
 // OpenSSL 3, opened with dlopen: see COpenSsl.h.
 #include "COpenSsl.h"
 #include <dlfcn.h>
+#include <errno.h>
+#include <linux/tls.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <openssl/err.h>
 #include <openssl/hmac.h>
 #include <openssl/pem.h>
@@ -11,6 +15,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/socket.h>
 #include <time.h>
 
 #define FUNCTIONS(X) \
@@ -24,7 +29,7 @@
     X(SSL_CTX_set_default_verify_paths) X(SSL_CTX_set_options) X(SSL_CTX_set_session_id_context) X(SSL_CTX_set_verify) \
     X(SSL_CTX_use_PrivateKey) X(SSL_CTX_use_certificate) X(SSL_ctrl) X(SSL_do_handshake) X(SSL_free) X(SSL_get0_param) \
     X(SSL_get0_peer_certificate) X(SSL_get0_verified_chain) X(SSL_get_error) X(SSL_get_verify_mode) X(SSL_get_verify_result) X(SSL_key_update) X(SSL_new) X(SSL_read) \
-    X(SSL_session_reused) X(SSL_set1_host) X(SSL_set_accept_state) X(SSL_set_bio) X(SSL_set_connect_state) X(SSL_shutdown) X(SSL_write) X(TLS_method) \
+    X(SSL_session_reused) X(SSL_set_msg_callback) X(SSL_set_options) X(SSL_set1_host) X(SSL_set_accept_state) X(SSL_set_bio) X(SSL_set_connect_state) X(SSL_shutdown) X(SSL_write) X(TLS_method) \
     X(X509_EXTENSION_get_data) X(X509_NAME_get0_der) X(X509_STORE_add_cert) X(X509_STORE_set_flags) X(X509_VERIFY_PARAM_set1_ip_asc) X(X509_free) X(X509_get0_notAfter) X(X509_get_ext) \
     X(X509_get_ext_by_NID) X(X509_get_subject_name) \
     X(X509_verify_cert_error_string) X(d2i_PKCS12_bio)
@@ -45,7 +50,21 @@ struct martlet_tls_session {
     /// Bytes for the peer that had no room there, or came without being asked for. Without any there is no memory.
     uint8_t *spilled;
     size_t spilled_count;
+    /// The key for sending, as OpenSSL has offered it for the kernel. Its size is 0 while the kernel cannot take over.
+    union {
+        struct tls_crypto_info head;
+        struct tls12_crypto_info_aes_gcm_128 aes128;
+        struct tls12_crypto_info_aes_gcm_256 aes256;
+        struct tls12_crypto_info_chacha20_poly1305 chacha;
+    } key;
+    size_t key_size;
+    /// The number of the next record, in `key`.
+    unsigned char *sequence;
 };
+
+/// The command by which OpenSSL offers a key to a BIO (bio.h).
+#define OFFER_KEY 72
+#define SEQUENCE_SIZE 8
 
 static pthread_once_t once = PTHREAD_ONCE_INIT;
 static int is_loaded;
@@ -85,8 +104,36 @@ static int write_output(BIO *bio, const char *bytes, int size) {
     return size;
 }
 
+static void forget_key(martlet_tls_session *session) {
+    explicit_bzero(&session->key, sizeof session->key);
+    session->key_size = 0;
+}
+
+/// Counts the records that OpenSSL encrypts with the offered key, until it takes another one.
+static void follow_key(int is_sent, int version, int type, const void *bytes, size_t count, SSL *one, void *argument) {
+    (void)version, (void)one;
+    martlet_tls_session *session = argument;
+    if (!is_sent || !session->key_size) return;
+    if (type == SSL3_RT_HEADER) {
+        for (int index = SEQUENCE_SIZE - 1; index >= 0 && ++session->sequence[index] == 0; index--) {}
+    }
+    if (type == SSL3_RT_HANDSHAKE && count > 0 && *(const uint8_t *)bytes == SSL3_MT_KEY_UPDATE) forget_key(session);
+}
+
+/// Only keys of TLS 1.3, whose records have no state but their number.
+static void keep_key(martlet_tls_session *session, const struct tls_crypto_info *offered) {
+    forget_key(session);
+    if (offered->version != TLS_1_3_VERSION) return;
+#define KEEP(cipher, form) \
+    if (offered->cipher_type == cipher) session->key_size = sizeof session->key.form, session->sequence = session->key.form.rec_seq;
+    KEEP(TLS_CIPHER_AES_GCM_128, aes128) KEEP(TLS_CIPHER_AES_GCM_256, aes256) KEEP(TLS_CIPHER_CHACHA20_POLY1305, chacha)
+#undef KEEP
+    memcpy(&session->key, offered, session->key_size);
+}
+
 static long control(BIO *bio, int command, long number, void *argument) {
-    (void)bio, (void)number, (void)argument;
+    // The offer is declined, so OpenSSL goes on encrypting: `martlet_tls_hand_over` takes it up later.
+    if (command == OFFER_KEY && number) keep_key(ssl.BIO_get_data(bio), argument);
     // All is written at once.
     return command == BIO_CTRL_FLUSH;
 }
@@ -349,6 +396,9 @@ martlet_tls_session *martlet_tls_session_new(martlet_tls_context *context, int i
     int works = 1;
     if (is_server) {
         ssl.SSL_set_accept_state(one);
+        ssl.SSL_set_options(one, SSL_OP_ENABLE_KTLS);
+        ssl.SSL_set_msg_callback(one, follow_key);
+        ssl.SSL_ctrl(one, SSL_CTRL_SET_MSG_CALLBACK_ARG, 0, session);
     } else {
         ssl.SSL_set_connect_state(one);
         if (host && is_address) works = ssl.X509_VERIFY_PARAM_set1_ip_asc(ssl.SSL_get0_param(one), host);
@@ -364,6 +414,7 @@ martlet_tls_session *martlet_tls_session_new(martlet_tls_context *context, int i
 
 void martlet_tls_session_free(martlet_tls_session *session) {
     ssl.SSL_free(session->ssl);
+    forget_key(session);
     free(session->spilled);
     free(session);
 }
@@ -373,6 +424,7 @@ int martlet_tls_handshake(martlet_tls_session *session) {
     int result = ssl.SSL_do_handshake(session->ssl);
     martlet_tls_certificate peer;
     if (result == 1) {
+        if (!session->key_size) ssl.SSL_set_msg_callback(session->ssl, NULL);
         // Nobody checks the certificate of a resumed session again.
         if (!ssl.SSL_session_reused(session->ssl) || !martlet_tls_peer_certificate(session, &peer) || peer.end > time(NULL)) return 1;
         snprintf(reason, sizeof reason, "the certificate of the peer is refused: certificate has expired");
@@ -410,15 +462,31 @@ void martlet_tls_drain(martlet_tls_session *session, void *bytes) {
     session->spilled_count = 0;
 }
 
-int martlet_tls_read(martlet_tls_session *session, void *bytes, size_t capacity) {
+size_t martlet_tls_read(martlet_tls_session *session, void *bytes, size_t capacity, int *end) {
     ssl.ERR_clear_error();
-    int count = ssl.SSL_read(session->ssl, bytes, (int)capacity);
-    if (count > 0) return count;
-    switch (ssl.SSL_get_error(session->ssl, count)) {
-    case SSL_ERROR_WANT_READ: case SSL_ERROR_WANT_WRITE: return 0;
-    case SSL_ERROR_ZERO_RETURN: return -2;
-    default: return -1;
+    // The buffer stays while records follow each other. It goes with the read that finds no more bytes.
+    ssl.SSL_ctrl(session->ssl, SSL_CTRL_CLEAR_MODE, SSL_MODE_RELEASE_BUFFERS, NULL);
+    size_t done = 0;
+    int count = 1, keeps = 1;
+    while (done < capacity && count > 0) {
+        if (keeps && session->input_count == 0) {
+            ssl.SSL_ctrl(session->ssl, SSL_CTRL_MODE, SSL_MODE_RELEASE_BUFFERS, NULL);
+            keeps = 0;
+        }
+        count = ssl.SSL_read(session->ssl, (uint8_t *)bytes + done, (int)(capacity - done));
+        if (count > 0) done += (size_t)count;
     }
+    int error = count > 0 ? SSL_ERROR_NONE : ssl.SSL_get_error(session->ssl, count);
+    if (keeps) ssl.SSL_ctrl(session->ssl, SSL_CTRL_MODE, SSL_MODE_RELEASE_BUFFERS, NULL);
+    switch (error) {
+    case SSL_ERROR_NONE: *end = MARTLET_TLS_MORE; break;
+    // If the last bytes were no data, one more read lets the buffer go.
+    case SSL_ERROR_WANT_READ: *end = keeps && session->input_count == 0 ? MARTLET_TLS_MORE : MARTLET_TLS_DRAINED; break;
+    case SSL_ERROR_WANT_WRITE: *end = MARTLET_TLS_DRAINED; break;
+    case SSL_ERROR_ZERO_RETURN: *end = MARTLET_TLS_ENDED; break;
+    default: *end = MARTLET_TLS_FAILED;
+    }
+    return done;
 }
 
 long martlet_tls_write(martlet_tls_session *session, const void *bytes, size_t count, void *target, size_t room) {
@@ -451,9 +519,32 @@ int martlet_tls_refused_certificate(martlet_tls_session *session, martlet_tls_ce
 
 void martlet_tls_renew_key(martlet_tls_session *session) {
     ssl.ERR_clear_error();
+    forget_key(session);
     // Only TLS 1.3 can. The next write tells the peer.
     ssl.SSL_key_update(session->ssl, SSL_KEY_UPDATE_NOT_REQUESTED);
     ssl.ERR_clear_error();
+}
+
+int martlet_tls_hand_over(martlet_tls_session *session, int socket) {
+    if (!session->key_size || session->spilled_count > 0) return 0;
+    // Without a key the layer passes bytes on as they are, so a failure of the second call leaves the socket usable.
+    int works = setsockopt(socket, IPPROTO_TCP, TCP_ULP, "tls", sizeof "tls") == 0
+        && setsockopt(socket, SOL_TLS, TLS_TX, &session->key, (socklen_t)session->key_size) == 0;
+    forget_key(session);
+    ssl.SSL_set_msg_callback(session->ssl, NULL);
+    return works;
+}
+
+int martlet_tls_end_in_kernel(int socket) {
+    unsigned char alert[] = {SSL3_AL_WARNING, SSL_AD_CLOSE_NOTIFY};
+    union {
+        struct cmsghdr head;
+        char bytes[CMSG_SPACE(1)];
+    } type = {.head = {.cmsg_len = CMSG_LEN(1), .cmsg_level = SOL_TLS, .cmsg_type = TLS_SET_RECORD_TYPE}};
+    *CMSG_DATA(&type.head) = SSL3_RT_ALERT;
+    struct iovec piece = {alert, sizeof alert};
+    struct msghdr message = {.msg_iov = &piece, .msg_iovlen = 1, .msg_control = &type, .msg_controllen = sizeof type};
+    return sendmsg(socket, &message, MSG_NOSIGNAL | MSG_DONTWAIT) >= 0 || errno != EAGAIN;
 }
 
 // MARK: Digests of passwords

@@ -4,10 +4,16 @@
 
 package import Bytes
 
-/// Any thread may call, and no call blocks.
+/// Any thread may call, and no request blocks.
 package protocol Bucket: Sendable {
     /// `completion` runs once, on any thread. It must not block.
     func send(_ request: BucketRequest, completion: @escaping @Sendable (Result<BucketResponse, BucketError>) -> Void)
+    /// Lets a thread run that waits for this processor. Long work in a completion calls it now and then.
+    func giveWay()
+}
+
+extension Bucket {
+    package func giveWay() {}
 }
 
 package enum BucketRequest: Sendable {

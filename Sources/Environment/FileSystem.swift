@@ -122,6 +122,8 @@ package protocol File: FileSource {
     func read(at position: Int, count: Int) throws(FileError) -> ByteSlice
     /// Writes all slices one after the other, beginning at `position`. After an error any part of them may be in the file.
     func write(_ slices: [ByteSlice], at position: Int) throws(FileError)
+    /// The same for one slice, without an array.
+    func write(_ slice: ByteSlice, at position: Int) throws(FileError)
     /// Syncs the file (fdatasync). After the error `.notSynced` nobody knows which of the data are on the disk, and no later sync
     /// tells.
     func sync() throws(FileError)
@@ -143,6 +145,7 @@ package protocol File: FileSource {
 
 extension File {
     package var source: any FileSource { self }
+    package func write(_ slice: ByteSlice, at position: Int) throws(FileError) { try write([slice], at: position) }
     package func allocate(_ range: Range<Int>) -> Bool { false }
     package func isCached(_ range: Range<Int>) -> Bool? { nil }
 }

@@ -67,6 +67,8 @@ package protocol Transport: AnyObject {
     var hasDelegationToken: Bool { get }
     /// Bytes of `send` that the kernel has not accepted yet.
     var unsentCount: Int { get }
+    /// The socket of the kernel that gets the bytes of `send` unchanged; nil if there is none.
+    var descriptor: Int32? { get }
 
     /// Begins to receive. Holds the handler until `closed` was called.
     func start(_ handler: any TransportHandler)
@@ -85,6 +87,7 @@ package protocol Transport: AnyObject {
 extension Transport {
     package var principal: Principal { .anonymous }
     package var hasDelegationToken: Bool { false }
+    package var descriptor: Int32? { nil }
 }
 
 /// The callbacks of a connection, inside its event loop.

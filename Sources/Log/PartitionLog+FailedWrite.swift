@@ -23,7 +23,7 @@ extension PartitionLog {
             guard writer.truncation.isComplete else { return false }
             // Segments of an earlier failed write are still there if `write` could not remove them.
             let remaining = writer.failedWrite?.segments ?? []
-            writer.failedWrite = FailedWrite(activeSize: plan.before.segmentSize, segments: remaining + begun)
+            writer.failedWrite = FailedWrite(activeSize: plan.firstPosition, segments: remaining + begun)
             return true
         }
         // If this fails, the next write tries it again.

@@ -20,6 +20,7 @@ package struct LogRead: Sendable {
     package var ahead: ReadAhead?
     /// Bytes within the limits. More than `count` if the last batch fits only in part and is left out.
     package var availableCount = 0
+    package var isFromBucket = false
     /// The offset where the read began.
     let offset: Offset
     /// The segment of the range, and an offset above all its records.
@@ -66,15 +67,19 @@ extension PartitionLog {
 
     /// Reads about `countMax` bytes of batches, from the one that holds `offset` on, none that begins at `limit` or later. With
     /// `wholeFirst` the first batch is whole even if it is larger. Without `asksBucket` nothing is read or ordered from there.
+    /// `scratch` is memory for a batch header that no other thread uses.
     package func read(
-        from offset: Offset, limit: Offset, countMax: Int, wholeFirst: Bool, _ wait: DiskAccess = .mayBlock, asksBucket: Bool = true
+        from offset: Offset, limit: Offset, countMax: Int, wholeFirst: Bool, _ wait: DiskAccess = .mayBlock,
+        asksBucket: Bool = true,
+        scratch: Memory? = nil
     ) throws(LogReadError) -> LogRead {
         try readSegments(wait) { view throws(LogReadError) in
-            guard view.isInBucket(offset) else { return try read(view, from: offset, limit, countMax, wholeFirst, wait) }
+            guard view.isInBucket(offset) else { return try read(view, from: offset, limit, countMax, wholeFirst, wait, scratch) }
             guard asksBucket else { throw .storage(.inBucket) }
             return try readPiece(holding: offset, of: view) { piece throws(LogReadError) in
-                var found = try read(piece, from: offset, limit, countMax, wholeFirst, wait == .mayBlock ? wait : .memoryOnly)
-                found.endOffset = view.end
+                var found = try read(
+                    piece, from: offset, limit, countMax, wholeFirst, wait == .mayBlock ? wait : .memoryOnly, scratch)
+                (found.endOffset, found.isFromBucket) = (view.end, true)
                 // The log has more behind the piece, so that nobody should wait for it to grow.
                 let isAtEnd = found.region.map { $0.position + $0.count == piece.activeSize } ?? false
                 if isAtEnd { found.availableCount = max(found.count, 8 << 20) }
@@ -122,11 +127,13 @@ extension PartitionLog {
     }
 
     private func read(
-        _ view: Published, from offset: Offset, _ limit: Offset, _ countMax: Int, _ wholeFirst: Bool, _ wait: DiskAccess
+        _ view: Published, from offset: Offset, _ limit: Offset, _ countMax: Int, _ wholeFirst: Bool, _ wait: DiskAccess,
+        _ scratch: Memory?
     ) throws(LogReadError) -> LogRead {
         var answer = LogRead(region: nil, startOffset: view.startOffset, endOffset: view.end, offset: offset)
         let limit = min(limit, view.end)
-        try withBatch(at: offset, below: limit, in: view, wait, expecting: countMax) { first, reading, index throws(StorageError) in
+        try withBatch(at: offset, below: limit, in: view, wait, expecting: countMax, scratch: scratch) {
+            first, reading, index throws(StorageError) in
             try fill(&answer, first, &reading, index, view, limit, countMax, wholeFirst)
         }
         return answer
@@ -136,6 +143,7 @@ extension PartitionLog {
     /// nothing if no segment that begins below `limit` has such a batch. Throws `.damaged` if the log is damaged at `offset`.
     func withBatch(
         at offset: Offset, below limit: Offset, in view: Published, _ wait: DiskAccess, expecting count: Int = 0,
+        scratch: Memory? = nil,
         _ body: (
             _ first: (position: Int, header: BatchHeader), _ reading: inout SegmentReading, _ index: Int
         ) throws(StorageError) -> Void
@@ -144,7 +152,7 @@ extension PartitionLog {
         guard offset < limit else { return }
         var index = PartitionLog.segmentIndex(holding: offset, in: view)
         while index < view.segments.count, view.segments[index].base < limit {
-            var reading = SegmentReading(self, index, in: view, wait, expecting: count)
+            var reading = SegmentReading(self, index, in: view, wait, expecting: count, scratch: scratch)
             do throws(StorageError) {
                 if let first = try locate(offset, &reading) { return try body(first, &reading, index) }
             } catch {

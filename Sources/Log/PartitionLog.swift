@@ -149,10 +149,14 @@ package final class PartitionLog: Sendable {
             }
             var end = index + 1
             while end < plan.entries.count, !plan.entries[end].admission.rolls { end += 1 }
-            let slices = plan.entries[index..<end].map(\.batch.bytes)
             let (file, position) = (try segment.file(), plan.entries[index].admission.position)
-            segment.allocateSpace(in: file, from: position, to: position + slices.reduce(0) { $0 + $1.count })
-            try file.storage.write(slices, at: position)
+            let lastPosition = plan.entries[end - 1].admission.position
+            segment.allocateSpace(in: file, from: position, to: lastPosition + plan.entries[end - 1].batch.header.byteCount)
+            if end == index + 1 {
+                try file.storage.write(plan.entries[index].batch.bytes, at: position)
+            } else {
+                try file.storage.write(plan.entries[index..<end].map(\.batch.bytes), at: position)
+            }
             index = end
         }
     }

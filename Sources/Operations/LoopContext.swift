@@ -9,6 +9,7 @@ package import Environment
 package import Log
 package import Metadata
 package import Peers
+import Records
 package import Replicas
 package import Replication
 
@@ -27,6 +28,8 @@ package final class LoopContext {
     package var onQueueChange: (Uuid) -> Void = { _ in }
     /// Brings delayed records to their waiting log within a time. The closure learns whether they are committed there.
     package var storeDelayed: (Parcel, Duration, @escaping (Bool) -> Void) -> Void = { $2(false) }
+    /// For the batch headers that reads in this loop look at.
+    let headerScratch = Memory(capacity: BatchHeader.size)
     let parcelMemory = ParcelMemory()
     /// The topic that was looked up last: most clients write to, or read, one topic again and again.
     private var lastTopic: TopicView?

@@ -53,6 +53,8 @@ package struct PartitionRead: Sendable {
     var ahead: ReadAhead?
     /// The offset whose records are on their way from the bucket.
     var awaited = Offset.none
+    /// Whether the records come from the bucket, now or later.
+    var isFromBucket = false
     /// Offset and high watermark of the follower that reads, and the log end offset here.
     var follows: (offset: Offset, highWatermark: Offset, logEnd: Offset)?
 
@@ -67,6 +69,9 @@ package struct PartitionRead: Sendable {
 
     /// Whether the client must learn it without waiting for more records.
     package var isUrgent: Bool { error != nil || divergence?.epoch.rawValue ?? -1 >= 0 || nearerReplica != nil }
+
+    /// Whether it has no more to say than offsets and records.
+    package var isPlain: Bool { error == nil && divergence == nil && nearerReplica == nil && aborted?.isEmpty ?? true }
 
     /// Whether a follower does not know yet that records are committed (KIP-1166).
     package var hasNewHighWatermark: Bool { follows.map { $0.highWatermark < highWatermark } ?? false }
@@ -100,7 +105,7 @@ package struct PartitionReader: Sendable {
     let logger: Logger
 
     /// Returns one result for each partition; nil if some data is not in memory and `access` forbids to wait for the disk.
-    func read(_ access: DiskAccess) -> [PartitionRead]? {
+    func read(_ access: DiskAccess, scratch: Memory? = nil) -> [PartitionRead]? {
         var budget = access == .mayBlock ? min(bytesMax, PartitionReader.coldBytesMax) : bytesMax
         var results: [PartitionRead] = []
         results.reserveCapacity(sources.count)
@@ -109,7 +114,7 @@ package struct PartitionReader: Sendable {
             switch source {
             case .known(let result): results.append(result)
             case .replica(let replica, let position):
-                guard let result = read(replica, position, budget: budget, isFirst: isFirst, access) else { return nil }
+                guard let result = read(replica, position, budget: budget, isFirst: isFirst, access, scratch) else { return nil }
                 let count = result.count
                 results.append(result)
                 budget = max(0, budget - count)
@@ -120,7 +125,7 @@ package struct PartitionReader: Sendable {
     }
 
     private func read(
-        _ replica: Partition, _ position: ReadPosition, budget: Int, isFirst: Bool, _ access: DiskAccess
+        _ replica: Partition, _ position: ReadPosition, budget: Int, isFirst: Bool, _ access: DiskAccess, _ scratch: Memory?
     ) -> PartitionRead? {
         var result = PartitionRead()
         (result.highWatermark, result.lastStable, result.replica) = (replica.highWatermark, replica.lastStableOffset, replica)
@@ -139,17 +144,17 @@ package struct PartitionReader: Sendable {
         do throws(LogReadError) {
             let read = try replica.log.read(
                 from: position.offset, limit: limit, countMax: min(position.bytesMax, budget), wholeFirst: isFirst, access,
-                asksBucket: self.limit != .logEnd)
+                asksBucket: self.limit != .logEnd, scratch: scratch)
             if self.limit == .lastStable { result.aborted = try abortedTransactions(in: read, replica, access) }
             (result.logStart, result.region, result.ahead) = (read.startOffset, read.region, read.ahead)
-            (result.count, result.availableCount) = (read.count, read.availableCount)
+            (result.count, result.availableCount, result.isFromBucket) = (read.count, read.availableCount, read.isFromBucket)
             if access == .mayBlock { result.ahead?.begin() }
             return result
         } catch {
             if case .storage(.file(let error)) = error, error.kind == .wouldBlock { return nil }
             if case .storage(.inBucket) = error {
                 guard self.limit != .logEnd else { return PartitionRead(.movedToBucket) }
-                (result.logStart, result.awaited) = (replica.log.startOffset, position.offset)
+                (result.logStart, result.awaited, result.isFromBucket) = (replica.log.startOffset, position.offset, true)
                 return result
             }
             log(error, replica, position)

@@ -29,6 +29,10 @@ package final class ReadOperation {
     /// costs no response of its own.
     private static let highWatermarkDelay = Duration.milliseconds(2)
 
+    /// A read of so many partitions that wait for the bucket gathers their records for a while, unless it has enough or others have some.
+    /// Else each piece would cause a read of all partitions, a response and a request.
+    private static let gathering = (partitionsMin: 200, delayForEach: Duration.microseconds(30), bytesMax: 1 << 20)
+
     private let context: LoopContext
     private let caller: any Caller
     private let client: any ReadClient
@@ -41,6 +45,8 @@ package final class ReadOperation {
     private var highWatermarkTimer: TimerToken?
     /// A higher high watermark finishes the read of a follower from now on, also without records.
     private var sendsHighWatermark = false
+    private var gatheringTimer: TimerToken?
+    private var hasGathered = false
     private var watches: [(partition: Partition, token: Partition.WatchToken)] = []
     private var state = State.waiting
 
@@ -77,7 +83,7 @@ package final class ReadOperation {
         case .complete: return
         }
         let reader = PartitionReader(sources: client.sources(), limit: limit, bytesMax: bytesMax, logger: context.logger)
-        if let results = reader.read(afterAppend ? .memoryOnlyAfterAppend : .memoryOnly) {
+        if let results = reader.read(afterAppend ? .memoryOnlyAfterAppend : .memoryOnly, scratch: context.headerScratch) {
             for index in results.indices {
                 if let ahead = results[index].ahead { context.node.environment.pool.run { ahead.begin() } }
             }
@@ -100,15 +106,33 @@ package final class ReadOperation {
             available += results[index].availableCount
             isUrgent = isUrgent || results[index].isUrgent || sendsHighWatermark && results[index].hasNewHighWatermark
         }
-        guard isUrgent || available >= bytesMin else { return park(results) }
+        if !isUrgent, !hasGathered, results.count >= ReadOperation.gathering.partitionsMin, gathers(results) {
+            return park(results, watchesBucket: false)
+        }
+        guard isUrgent || available >= bytesMin else { return park(results, watchesBucket: true) }
         stop()
         client.finish(results)
     }
 
+    /// Returns whether the read waits for more records from the bucket. A timer repeats it then.
+    private func gathers(_ results: [PartitionRead]) -> Bool {
+        let awaitedCount = results.indices.count { results[$0].awaited != .none }
+        guard awaitedCount >= ReadOperation.gathering.partitionsMin,
+            results.indices.reduce(0, { $0 + results[$1].count }) < ReadOperation.gathering.bytesMax,
+            results.indices.allSatisfy({ results[$0].isFromBucket || results[$0].availableCount == 0 })
+        else { return false }
+        guard gatheringTimer == nil else { return true }
+        gatheringTimer = context.loop.schedule(at: context.loop.now + ReadOperation.gathering.delayForEach * awaitedCount) {
+            (self.gatheringTimer, self.hasGathered) = (nil, true)
+            self.caller.resumeWork { self.read(isLast: false) }
+        }
+        return true
+    }
+
     /// Waits until a partition has more than `results` say, or until the deadline.
-    private func park(_ results: [PartitionRead]) {
-        let awaitsRecords = !sendsHighWatermark && results.contains(where: \.awaitsHighWatermark)
-        watch(results, awaitsRecords: awaitsRecords)
+    private func park(_ results: [PartitionRead], watchesBucket: Bool) {
+        let awaitsRecords = !sendsHighWatermark && results.indices.contains { results[$0].awaitsHighWatermark }
+        watch(results, awaitsRecords: awaitsRecords, watchesBucket: watchesBucket)
         caller.park { reason in
             if reason == .disconnected { self.stop() } else { self.read(isLast: true) }
         }
@@ -127,7 +151,7 @@ package final class ReadOperation {
         }
     }
 
-    private func watch(_ results: [PartitionRead], awaitsRecords: Bool) {
+    private func watch(_ results: [PartitionRead], awaitsRecords: Bool, watchesBucket: Bool) {
         stopWatching()
         let operation = Confined(self, to: context.loop)
         let wake: @Sendable () -> Void = {
@@ -136,14 +160,15 @@ package final class ReadOperation {
                 operation.caller.resumeWork { operation.read(isLast: false, afterAppend: true) }
             }
         }
-        for result in results {
-            guard let replica = result.replica else { continue }
+        for index in results.indices {
+            guard watchesBucket || !results[index].isFromBucket, let replica = results[index].replica else { continue }
+            let awaited = results[index].awaited
             let token =
-                result.follows.map { follows in
+                results[index].follows.map { follows in
                     replica.watchForReplica(at: follows.logEnd, knowing: awaitsRecords ? nil : follows.highWatermark, notify: wake)
-                } ?? replica.watch(above: result.highWatermark, notify: wake)
+                } ?? replica.watch(above: results[index].highWatermark, notify: wake)
             if let token { watches.append((replica, token)) }
-            guard token != nil, result.awaited == .none || !replica.log.isAtHand(result.awaited) else {
+            guard token != nil, awaited == .none || !replica.log.isAtHand(awaited) else {
                 // The partition has grown since it was read, or the bucket has sent its records.
                 stopWatching()
                 return wake()
@@ -161,6 +186,7 @@ package final class ReadOperation {
         stopWatching()
         if let timer { context.loop.cancel(timer) }
         if let highWatermarkTimer { context.loop.cancel(highWatermarkTimer) }
-        (timer, highWatermarkTimer) = (nil, nil)
+        if let gatheringTimer { context.loop.cancel(gatheringTimer) }
+        (timer, highWatermarkTimer, gatheringTimer) = (nil, nil, nil)
     }
 }

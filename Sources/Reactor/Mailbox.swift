@@ -8,8 +8,13 @@ import CLinux
 import Synchronization
 
 final class Mailbox: Sendable {
+    /// An array of bare closures would allocate a wrapper for each.
+    struct Message {
+        let run: @Sendable () -> Void
+    }
+
     private struct State {
-        var messages: [@Sendable () -> Void] = []
+        var messages: [Message] = []
         /// The time when the loop wakes by itself; nil while it is awake.
         var waitsUntil: Instant?
         var isClosed = false
@@ -27,7 +32,7 @@ final class Mailbox: Sendable {
     func post(by deadline: Instant, _ message: @escaping @Sendable () -> Void) {
         let mustWake = state.withLock { state in
             guard !state.isClosed else { return false }
-            state.messages.append(message)
+            state.messages.append(Message(run: message))
             guard let waitsUntil = state.waitsUntil, waitsUntil > deadline else { return false }
             state.waitsUntil = nil
             return true
@@ -50,7 +55,7 @@ final class Mailbox: Sendable {
     func wake() { state.withLock { $0.waitsUntil = nil } }
 
     /// Exchanges the messages with `emptied`, an empty array whose memory is used again.
-    func drain(into emptied: inout [@Sendable () -> Void]) {
+    func drain(into emptied: inout [Message]) {
         state.withLock { state in
             swap(&state.messages, &emptied)
         }

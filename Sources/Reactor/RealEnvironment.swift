@@ -75,7 +75,10 @@ package final class RealEnvironment: Sendable {
     package func start() {
         pool.start(count: settings.poolThreads, stackSize: settings.poolStackSize)
         let started = loops.map { loop in
-            Thread(name: "loop-\(loop.index)", stackSize: settings.loopStackSize) { loop.run() }
+            Thread(name: "loop-\(loop.index)", stackSize: settings.loopStackSize) {
+                Thread.preferWhenWoken()
+                loop.run()
+            }
         }
         threads.withLock { threads in
             precondition(threads.isEmpty, "an environment is started once")

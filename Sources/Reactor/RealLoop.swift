@@ -23,6 +23,11 @@ package final class RealLoop: EventLoop, @unchecked Sendable {
     /// other events.
     private static let stepsMax = 1000
 
+    /// An array of bare closures would allocate a wrapper for each.
+    private struct Step {
+        let run: () -> Void
+    }
+
     package let index: Int
     package let buffers: BufferPool
     let calls: any SystemCalls
@@ -42,8 +47,8 @@ package final class RealLoop: EventLoop, @unchecked Sendable {
     /// While this is true, connections queue their data, and the loop sends that of many with one system call.
     private(set) var gathersSends = false
     private var timers = TimerHeap()
-    private var steps: [() -> Void] = []
-    private var runningMessages: [@Sendable () -> Void] = []
+    private var steps: [Step] = []
+    private var runningMessages: [Mailbox.Message] = []
     /// Connections that continue to send in the next turn. Swapped with `resuming` there.
     private var resumed: [SocketTransport] = []
     private var resuming: [SocketTransport] = []
@@ -53,6 +58,8 @@ package final class RealLoop: EventLoop, @unchecked Sendable {
     private var turnObserver: ((Instant, Instant) -> Void)?
     /// The observer knows the length of the present turn.
     private var isTurnObserved = false
+    /// The connection that has sent little at last, and when: its client waits for small responses.
+    var lastShortSend = (socket: Int32(-1), at: Instant(nanoseconds: .min))
     var receiving: ReceiveBlock
     let gathering = GatherScratch()
     // Safety: MARTLET_READY_MAX entries, from init to deinit.
@@ -106,7 +113,7 @@ package final class RealLoop: EventLoop, @unchecked Sendable {
 
     package func runNext(_ action: @escaping () -> Void) {
         assertInside()
-        steps.append(action)
+        steps.append(Step(run: action))
     }
 
     package func observeTurns(_ observer: @escaping (_ start: Instant, _ end: Instant) -> Void) {
@@ -203,11 +210,12 @@ package final class RealLoop: EventLoop, @unchecked Sendable {
     }
 
     private func runSteps() {
+        guard !steps.isEmpty else { return }
         var done = 0
         while done < steps.count, done < RealLoop.stepsMax {
             let step = steps[done]
             done += 1
-            step()
+            step.run()
         }
         if done == steps.count { steps.removeAll(keepingCapacity: true) } else { steps.removeFirst(done) }
     }
@@ -238,7 +246,7 @@ package final class RealLoop: EventLoop, @unchecked Sendable {
     private func runMessages() {
         mailbox.drain(into: &runningMessages)
         guard !runningMessages.isEmpty else { return }
-        for message in runningMessages { message() }
+        for message in runningMessages { message.run() }
         runSteps()
         runningMessages.removeAll(keepingCapacity: runningMessages.capacity <= 4096)
     }

@@ -43,6 +43,13 @@ package final class Thread: @unchecked Sendable {
     /// Lets the system prefer the other threads of the process to the calling one.
     package static func lowerPriority() { _ = setpriority(__priority_which_t(PRIO_PROCESS.rawValue), 0, 10) }
 
+    /// Leaves the processor for a moment: a thread that waits for it could else wait until the next tick. Unlike `sched_yield` it gives up
+    /// nothing of the caller's share.
+    package static func giveWay() { usleep(1) }
+
+    /// Lets the calling thread run soon after it wakes, where the kernel can do that. Its share of the processor stays the same.
+    static func preferWhenWoken() { martlet_shorten_time_slice(500_000) }
+
     /// The id of the calling thread. No other running thread has the same.
     package static var currentIdentity: UInt { UInt(pthread_self()) }
 }

@@ -4,6 +4,7 @@
 // An error of the whole batch ends the validation. Errors of single records are collected, since the response lists them (KIP-467).
 
 package import Basics
+import Bytes
 
 /// The rules of a topic for its records.
 package struct BatchRules: Sendable {
@@ -86,7 +87,10 @@ extension RecordBatch {
         guard hasValidChecksum else { throw .wrongChecksum }
         var walk = BatchWalk()
         do throws(RecordError) {
-            try walk.read(self, rules)
+            if !walk.readShortRecords(self, rules) {
+                walk = BatchWalk()
+                try walk.read(self, rules)
+            }
         } catch {
             throw .unreadable(error)
         }
@@ -114,6 +118,21 @@ private struct BatchWalk {
     var faults: [InvalidRecord] = []
     var faultCount = 0
 
+    /// Reads an uncompressed batch of short records without a `RecordReader`, which costs more than one of them. Returns false for any
+    /// other batch, and for a malformed one.
+    mutating func readShortRecords(_ batch: RecordBatch, _ rules: BatchRules) -> Bool {
+        let header = batch.header
+        guard header.compressionId == 0, header.hasPossibleOffsets else { return false }
+        var (cursor, seen) = (ByteReader(batch.payload), OwnHeaders())
+        for index in 0..<header.recordCount {
+            guard let record = cursor.readShortRecord(&seen) else { return false }
+            check(record, at: index, header, rules)
+        }
+        (found.expandedCount, found.hasTtl, found.hasDelay) = (cursor.position, seen.hasTtl, seen.hasDelay)
+        return cursor.remaining == 0
+    }
+
+    @inline(never)
     mutating func read(_ batch: RecordBatch, _ rules: BatchRules) throws(RecordError) {
         var reader = try RecordReader(batch, expansionLimit: rules.expansionLimit)
         let header = batch.header
@@ -125,10 +144,11 @@ private struct BatchWalk {
             index += 1
         }
         found.expandedCount = reader.expandedCount
-        (found.hasTtl, found.hasDelay) = (reader.hasSeenTtl, reader.hasSeenDelay)
+        (found.hasTtl, found.hasDelay) = (reader.seen.hasTtl, reader.seen.hasDelay)
     }
 
-    private mutating func check(_ record: RecordReader.Summary, at index: Int32, _ header: BatchHeader, _ rules: BatchRules) {
+    @inline(__always)
+    private mutating func check(_ record: RecordSummary, at index: Int32, _ header: BatchHeader, _ rules: BatchRules) {
         if record.offsetDelta != Int(index) {
             add(.offsetOutOfOrder(found: Int32(truncatingIfNeeded: record.offsetDelta), expected: index), at: index)
         }
@@ -146,6 +166,7 @@ private struct BatchWalk {
         }
     }
 
+    @inline(never)
     private mutating func add(_ kind: InvalidRecord.Kind, at index: Int32) {
         faultCount += 1
         if faults.count < RecordBatch.faultsMax { faults.append(InvalidRecord(batchIndex: index, kind: kind)) }

@@ -75,19 +75,21 @@ package struct BatchHeader: Hashable, Sendable {
     /// Reads the header at `position`; nil if `bytes` has fewer than `size` bytes from there on.
     package init?(_ bytes: ByteSlice, at position: Int = 0) {
         guard position >= 0, bytes.count - position >= BatchHeader.size else { return nil }
-        baseOffset = Offset(bytes.load(Int64.self, at: position))
-        byteCount = BatchHeader.logOverhead + Int(bytes.load(Int32.self, at: position + 8))
-        leaderEpoch = LeaderEpoch(bytes.load(Int32.self, at: position + 12))
-        magic = bytes.load(Int8.self, at: position + 16)
-        crc = bytes.load(UInt32.self, at: position + 17)
-        attributes = bytes.load(Int16.self, at: position + 21)
-        lastOffsetDelta = bytes.load(Int32.self, at: position + 23)
-        baseTimestamp = Timestamp(milliseconds: bytes.load(Int64.self, at: position + 27))
-        maxTimestamp = Timestamp(milliseconds: bytes.load(Int64.self, at: position + 35))
-        producerId = bytes.load(Int64.self, at: position + 43)
-        producerEpoch = bytes.load(Int16.self, at: position + 51)
-        baseSequence = bytes.load(Int32.self, at: position + 53)
-        recordCount = bytes.load(Int32.self, at: position + 57)
+        // With a constant size the compiler drops the check of each load.
+        let head = ByteSlice(bytes.memory, offset: bytes.offset + position, count: BatchHeader.size)
+        baseOffset = Offset(head.load(Int64.self, at: 0))
+        byteCount = BatchHeader.logOverhead + Int(head.load(Int32.self, at: 8))
+        leaderEpoch = LeaderEpoch(head.load(Int32.self, at: 12))
+        magic = head.load(Int8.self, at: 16)
+        crc = head.load(UInt32.self, at: 17)
+        attributes = head.load(Int16.self, at: 21)
+        lastOffsetDelta = head.load(Int32.self, at: 23)
+        baseTimestamp = Timestamp(milliseconds: head.load(Int64.self, at: 27))
+        maxTimestamp = Timestamp(milliseconds: head.load(Int64.self, at: 35))
+        producerId = head.load(Int64.self, at: 43)
+        producerEpoch = head.load(Int16.self, at: 51)
+        baseSequence = head.load(Int32.self, at: 53)
+        recordCount = head.load(Int32.self, at: 57)
     }
 
     /// Whether length, magic and offsets are possible. Does not check the content.

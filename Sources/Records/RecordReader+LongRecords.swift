@@ -5,16 +5,16 @@ import Bytes
 extension RecordReader {
     /// Reads the next record as `nextSummary` does, whatever it is; nil after the last one. The memory does not grow with a long record of a
     /// compressed batch.
-    mutating func nextSummaryOfAny() throws(RecordError) -> Summary? {
+    mutating func nextSummaryOfAny() throws(RecordError) -> RecordSummary? {
         guard let length = try nextLength() else { return nil }
         guard !isDrained, length > RecordReader.blockCapacity / 2 else {
             let shape = try readShape(length)
             if shape.headerCount > 0, case let record = Record(shape, content, in: header) {
-                hasSeenTtl = hasSeenTtl || record.header(RecordTraits.ttlHeader) != nil
-                hasSeenDelay =
-                    hasSeenDelay || (record.header(RecordDelay.delayHeader) ?? record.header(RecordDelay.timeHeader)) != nil
+                seen.hasTtl = seen.hasTtl || record.header(RecordTraits.ttlHeader) != nil
+                seen.hasDelay =
+                    seen.hasDelay || (record.header(RecordDelay.delayHeader) ?? record.header(RecordDelay.timeHeader)) != nil
             }
-            return Summary(
+            return RecordSummary(
                 timestampDelta: Int(shape.timestampDelta), offsetDelta: Int(shape.offsetDelta), hasKey: !shape.key.isNull)
         }
         var rest = length
@@ -31,15 +31,15 @@ extension RecordReader {
         for _ in 0..<headerCount {
             let keyLength = try passNumber(&rest, "headerKey")
             guard keyLength >= 0 else { throw malformed(cursor.failure(.unexpectedNull, "headerKey")) }
-            if RecordReader.isLengthOfOwnHeader(keyLength), try fill(keyLength) {
-                checkHeaderKey(at: cursor.position, count: keyLength)
+            if OwnHeaders.isLengthOfKey(keyLength), try fill(keyLength) {
+                seen.check(keyOf: keyLength, at: cursor.position, in: cursor.bytes)
             }
             try pass(keyLength, &rest, "headerKey")
             _ = try passPart(&rest, "headerValue")
         }
         guard rest == 0 else { throw malformed(cursor.failure(.lengthTooLarge(length), "length")) }
         index += 1
-        return Summary(timestampDelta: timestampDelta, offsetDelta: offsetDelta, hasKey: hasKey)
+        return RecordSummary(timestampDelta: timestampDelta, offsetDelta: offsetDelta, hasKey: hasKey)
     }
 
     /// Reads a number of a record that has `rest` more bytes.

@@ -38,10 +38,8 @@ package struct RecordReader {
     private(set) var isDrained: Bool
     /// Records read so far.
     package internal(set) var index = 0
-    /// Whether a record of which a summary was read has the header `martlet-ttl`.
-    var hasSeenTtl = false
-    /// Whether such a record has a header of `RecordDelay`.
-    var hasSeenDelay = false
+    /// Those of the records of which a summary was read.
+    var seen = OwnHeaders()
 
     /// The number of decompressed bytes so far; all bytes of an uncompressed batch.
     package var expandedCount: Int { decompressor?.count ?? header.byteCount - BatchHeader.size }
@@ -111,54 +109,11 @@ package struct RecordReader {
         return shape
     }
 
-    /// What the validation of a batch asks of a record.
-    struct Summary {
-        var timestampDelta: Int
-        var offsetDelta: Int
-        var hasKey: Bool
-    }
-
-    /// Reads the next record if it is well-formed, in memory and short, as most are. Otherwise returns nil and reads nothing: the
-    /// caller calls `nextShape` then. The validation of produced records takes most of its time here.
-    mutating func nextSummary() -> Summary? {
-        guard index < Int(header.recordCount) else { return nil }
-        var at = cursor.position
-        guard let length = cursor.shortVarint(at: &at), length > 0, length <= cursor.bytes.count - at else { return nil }
-        let end = at + length
-        // The attributes have one byte.
-        at += 1
-        guard let timestampDelta = cursor.shortVarint(at: &at), let offsetDelta = cursor.shortVarint(at: &at),
-            let keyLength = cursor.shortVarint(at: &at)
-        else { return nil }
-        at += max(0, keyLength)
-        guard let valueLength = cursor.shortVarint(at: &at) else { return nil }
-        at += max(0, valueLength)
-        guard var headerCount = cursor.shortVarint(at: &at), headerCount >= 0 else { return nil }
-        while headerCount > 0, at < end {
-            guard let keyLength = cursor.shortVarint(at: &at), keyLength >= 0 else { return nil }
-            if RecordReader.isLengthOfOwnHeader(keyLength) { checkHeaderKey(at: at, count: keyLength) }
-            at += keyLength
-            guard let valueLength = cursor.shortVarint(at: &at) else { return nil }
-            at += max(0, valueLength)
-            headerCount -= 1
-        }
-        guard at == end, headerCount == 0 else { return nil }
-        cursor.skip(to: end)
+    /// Reads the next record if it is well-formed, in memory and short, as most are. Otherwise returns nil and reads nothing.
+    mutating func nextSummary() -> RecordSummary? {
+        guard index < Int(header.recordCount), let summary = cursor.readShortRecord(&seen) else { return nil }
         index += 1
-        return Summary(timestampDelta: timestampDelta, offsetDelta: offsetDelta, hasKey: keyLength >= 0)
-    }
-
-    /// Whether it is the length of `martlet-ttl`, `martlet-delay` or `martlet-deliver-at`.
-    @inline(__always)
-    static func isLengthOfOwnHeader(_ count: Int) -> Bool { count == 11 || count == 13 || count == 18 }
-
-    /// Notes whether the key of a header at `position` asks something of the broker.
-    @inline(never)
-    mutating func checkHeaderKey(at position: Int, count: Int) {
-        guard position <= cursor.bytes.count - count, cursor.bytes[position] == UInt8(ascii: "m") else { return }
-        let key = cursor.bytes[position..<position + count]
-        hasSeenTtl = hasSeenTtl || key.isText(RecordTraits.ttlHeader)
-        hasSeenDelay = hasSeenDelay || key.isText(RecordDelay.delayHeader) || key.isText(RecordDelay.timeHeader)
+        return summary
     }
 
     private mutating func readLength() throws(RecordError) -> Int {

@@ -30,8 +30,9 @@ package struct AppendRequest: Sendable {
 
 extension AppendRequest {
     /// Whether the response waits after the write: until `committed`, the high watermark, reaches `end`, or for a sync. A rejected
-    /// request is not in the log, and does not wait.
-    fileprivate func waits(for result: AppendResult, forSync: Bool, _ end: Offset, _ committed: Offset?) -> Bool {
+    /// request is not in the log, and does not wait. Static, since a copy of a request costs more than this.
+    fileprivate static func waits(acks: Int16, for result: AppendResult, forSync: Bool, _ end: Offset, _ committed: Offset?) -> Bool
+    {
         if result.isRejected { return false }
         return acks == -1 ? committed.map { $0 < end } ?? true : acks != 0 && forSync
     }
@@ -208,10 +209,11 @@ extension Partition {
         let start = log.startOffset
         // Made when they are needed, since most requests need theirs once.
         func result(_ index: Int) -> AppendResult {
-            AppendResult(plan.outcomes[index].verdict, at: plan.outcomes[index].baseOffset, start)
+            let outcome = plan.outcome(index)
+            return AppendResult(outcome.verdict, at: outcome.baseOffset, start)
         }
         func waits(_ index: Int, _ waitsForSync: Bool, _ committed: Offset?) -> Bool {
-            requests[index].waits(for: result(index), forSync: waitsForSync, end, committed)
+            AppendRequest.waits(acks: requests[index].acks, for: result(index), forSync: waitsForSync, end, committed)
         }
         let unsynced = end - log.recoveryPoint
         let (committed, waitsForSync, more, followers) = state.withLock { state -> (Offset?, Bool, Bool, [Watcher]) in

@@ -1,4 +1,5 @@
 // A bucket of a store that speaks S3. Each request blocks a thread of its own pool, which starts with the first one; no other thread waits.
+// These threads have a low priority, so that clients come first.
 //
 // An object is one PUT with Content-MD5, so nothing is left of one that fails. No optional checksum is sent: some stores refuse them.
 
@@ -82,11 +83,14 @@ package final class S3Bucket: Bucket {
         }
         if needsThread { pool.start(count: 1, stackSize: 512 << 10) }
         pool.run { [self] in
+            Thread.lowerPriority()
             let result = Result { () throws(BucketError) in try perform(request) }
             load.withLock { $0.requests -= 1 }
             completion(result)
         }
     }
+
+    package func giveWay() { Thread.giveWay() }
 
     private func perform(_ request: BucketRequest) throws(BucketError) -> BucketResponse {
         var result = BucketResponse()
@@ -130,7 +134,7 @@ package final class S3Bucket: Bucket {
         var position = range.lowerBound
         let digest = try Digest.md5 { () throws(BucketError) in
             do throws(FileError) {
-                let part = try file.read(at: position, count: min(256 << 10, range.upperBound - position))
+                let part = try file.read(at: position, count: min(128 << 10, range.upperBound - position))
                 position += part.count
                 return part
             } catch {
@@ -148,8 +152,9 @@ package final class S3Bucket: Bucket {
         var (count, failure) = (0, FileError?.none)
         func write(_ bytes: ByteSlice) -> Bool {
             guard count + bytes.count <= range.count else { return false }
-            do throws(FileError) { try file.write([bytes], at: count) } catch { failure = error }
+            do throws(FileError) { try file.write(bytes, at: count) } catch { failure = error }
             count += bytes.count
+            giveWay()
             return failure == nil
         }
         let result = Result { () throws(BucketError) in

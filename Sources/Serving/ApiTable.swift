@@ -74,7 +74,8 @@ package struct ApiTable: Sendable {
         Api(
             ProduceRequest.self, kind: .produce, beside: .sameApi, length: .any, announcedMin: 0,
             usualForm: ProduceHandler.handleSingle, ProduceHandler.handle),
-        Api(FetchRequest.self, kind: .fetch, beside: .sameApi, length: .long) { request, call in
+        Api(FetchRequest.self, kind: .fetch, beside: .sameApi, length: .long, usualForm: FetchHandler.handleSingle) {
+            request, call in
             if call.context.origin.kind == .controller {
                 QuorumHandler.handle(request, call)
             } else {

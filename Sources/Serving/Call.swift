@@ -136,6 +136,12 @@ package final class Call: Caller {
         mute(for: delay)
     }
 
+    /// Sends a response that has no errors and no throttle time. Only for a call that is not timed.
+    func answer(_ response: SingleFetchResponse) {
+        guard complete() else { return }
+        session.complete(self, with: response.frame(version: context.version, correlationId: context.correlationId))
+    }
+
     /// Sends `response`, and closes the connection when all its responses have left.
     func answerLast(_ response: some ResponseMessage) {
         answer(response)

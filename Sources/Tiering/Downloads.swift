@@ -215,27 +215,23 @@ final class Downloads {
         return true
     }
 
-    /// The pool makes the file, the bucket fills it, and the pool checks its batches.
+    /// The pool makes the file, the bucket fills it, and its thread checks the batches while they are in its caches.
     private func download(
         _ index: Int, of object: ObjectList.Object, _ facts: ObjectFacts, _ entry: TieredReplica, to folder: String,
         then: @escaping (Result<Result<LogPiece, StorageError>, BucketError>) -> Void
     ) {
         let (context, name) = (service.context, entry.remote.folder.log(object.name))
-        let fileSystem = context.node.environment.fileSystem
+        let (fileSystem, bucket) = (context.node.environment.fileSystem, link.bucket)
         context.runOnPool({ PieceCache.makeFile(in: folder, fileSystem) }) { [self] made in
             switch made {
             case .failure(let error): then(.success(.failure(.file(error))))
             case .success(let file):
-                link.send(.download(name, facts.range(of: index, in: object), to: file), for: entry.topic, read: { _ in }) {
-                    result in
-                    if case .failure(let error) = result { return then(.failure(error)) }
-                    context.runOnPool {
-                        Result { () throws(StorageError) in
-                            try LogPiece(file, index: index, of: object, facts, path: name, fileSystem)
-                        }
-                    } then: {
-                        then(.success($0))
+                link.send(.download(name, facts.range(of: index, in: object), to: file), for: entry.topic) { _ in
+                    Result { () throws(StorageError) in
+                        try LogPiece(file, index: index, of: object, facts, path: name, fileSystem, betweenBlocks: bucket.giveWay)
                     }
+                } then: {
+                    then($0)
                 }
             }
         }

@@ -38,12 +38,18 @@ final class Ownership {
     private var found: (word: String?, tag: String)?
     private var turn = TieredReplica.Turn()
     private var nextChange: Instant?
+    private var parsed: (text: String, words: [String]) = ("", [])
     private var strangeSince: Instant?
 
     init(_ service: BucketService) { self.service = service }
 
     private var image: ClusterImage { service.context.view.image }
-    private var words: [String] { splitList(image.configuration(.broker, "")[TieringConfiguration.ownerKey] ?? "") }
+    /// Each list of objects asks for them.
+    private var words: [String] {
+        let text = image.configuration(.broker, "")[TieringConfiguration.ownerKey] ?? ""
+        if text != parsed.text { parsed = (text, splitList(text)) }
+        return parsed.words
+    }
     private var changeInterval: Duration { service.interval(part: 6, atMost: .seconds(600)) }
 
     /// The broker that does what one does for the whole cluster.

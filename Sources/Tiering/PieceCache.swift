@@ -17,6 +17,8 @@ import Synchronization
 final class PieceCache {
     private static let keptTime = Duration.seconds(10)
     private static let lifetime = Duration.seconds(300)
+    /// Pieces of one replica that stay though their last reader has reached their end, for readers a little behind it.
+    private static let passedMax = 8
     private static let factsBytesMax = 16 << 20
     /// Held while the file of a new piece has its name.
     private static let naming = Mutex(())
@@ -47,11 +49,11 @@ final class PieceCache {
         let free = folder.health.freeBytes.load(ordering: .relaxed) - folder.health.limits.throttle
         let limit = min(service.context.replicas.dynamicInt("martlet.remote.cache.bytes"), free / 2 + byteCount / 2)
         while count > 0, byteCount + size > limit || count >= countMax {
-            let spare = pieces.indices.filter {
+            let spare = pieces.indices.first {
                 pieces[$0].cached.piece.isPassed.load(ordering: .relaxed) || age($0) >= PieceCache.keptTime
             }
-            guard let oldest = spare.max(by: { age($0) < age($1) }) else { return nil }
-            remove(oldest)
+            guard let spare else { return nil }
+            remove(spare)
         }
         guard folder.health.limits.verdict(free: folder.health.freeBytes.load(ordering: .relaxed) - size) != .refused else {
             service.link.record(BucketError(.localFailure, "\(folder.path) has no room for records from the bucket"), of: .read, "")
@@ -68,6 +70,16 @@ final class PieceCache {
         (byteCount, count) = (byteCount + piece.piece.byteCount, count + 1)
         pieces.append((piece, owner))
         owner.state.withLock { $0.pieces.append(piece) }
+        removePassed(of: owner)
+    }
+
+    /// A reader of much would fill the cache with what it has read, and the system would write all that to the disk.
+    private func removePassed(of owner: RemoteLog) {
+        var passed = owner.state.withLock { $0.pieces.filter { $0.piece.isPassed.load(ordering: .relaxed) } }
+        passed.sort { $0.lastUse.load(ordering: .relaxed) > $1.lastUse.load(ordering: .relaxed) }
+        for old in passed.dropFirst(PieceCache.passedMax) {
+            if let index = pieces.firstIndex(where: { $0.cached === old }) { remove(index) }
+        }
     }
 
     private func age(_ index: Int) -> Duration {

@@ -31,7 +31,7 @@ package struct WebTransfer {
     /// The body, and a function that returns at most `count` bytes of it; none ends the request.
     package var source: (size: Int, read: (_ position: Int, _ count: Int) -> ByteSlice)?
     package var bytesPerSecond: Int?
-    /// Takes the body of a response with the status 206, part by part. False ends the request.
+    /// Takes the body of a response with the status 206, part by part. It must not keep a part. False ends the request.
     package var sink: ((ByteSlice) -> Bool)?
     /// A longer body of any other response ends the request.
     package var bodyMax = 1 << 20
@@ -43,6 +43,9 @@ package struct WebTransfer {
     private final class Running {
         let transfer: WebTransfer
         var response = Response()
+        /// Gathers the small parts of libcurl for the sink.
+        private lazy var block = Memory(capacity: 240 << 10)
+        private var blockCount = 0
 
         init(_ transfer: WebTransfer) { self.transfer = transfer }
 
@@ -57,11 +60,32 @@ package struct WebTransfer {
             return response.headers.count <= WebTransfer.headersMax
         }
 
-        func take(body bytes: ByteSlice) -> Bool {
-            if response.status == 206, let sink = transfer.sink { return sink(bytes) }
+        func take(body bytes: UnsafeRawBufferPointer) -> Bool {
+            if response.status == 206, transfer.sink != nil { return unsafe gather(bytes) }
             guard response.body.count + bytes.count <= transfer.bodyMax else { return false }
-            response.body += bytes.array
+            unsafe response.body += bytes
             return true
+        }
+
+        private func gather(_ bytes: UnsafeRawBufferPointer) -> Bool {
+            var done = 0
+            while done < bytes.count {
+                let count = min(bytes.count - done, block.capacity - blockCount)
+                // Safety: both have `count` bytes there, and the sink has kept no part of the block.
+                unsafe block.withMutableBytes(in: blockCount..<blockCount + count) {
+                    unsafe $0.copyMemory(from: UnsafeRawBufferPointer(rebasing: bytes[done..<done + count]))
+                }
+                (done, blockCount) = (done + count, blockCount + count)
+                guard blockCount < block.capacity || flush() else { return false }
+            }
+            return true
+        }
+
+        /// Gives the sink what is gathered.
+        func flush() -> Bool {
+            guard blockCount > 0, let sink = transfer.sink else { return true }
+            defer { blockCount = 0 }
+            return sink(ByteSlice(block, offset: 0, count: blockCount))
         }
     }
 
@@ -82,7 +106,10 @@ package struct WebTransfer {
                 take: WebTransfer.take)
             return unsafe martlet_web_perform(&transfer, &reason)
         }
-        guard status <= 0 else { return running.response }
+        guard status <= 0 else {
+            guard running.flush() else { throw .unreachable("the end of the response was not taken") }
+            return running.response
+        }
         let text = String(decoding: reason.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)
         throw status == MARTLET_WEB_UNTRUSTED ? .untrusted(text) : .unreachable(text)
     }
@@ -103,8 +130,9 @@ package struct WebTransfer {
         // Safety: `perform` has passed the argument, and the bytes live during this call.
         guard let argument = unsafe argument else { return 0 }
         let running = unsafe Unmanaged<Running>.fromOpaque(argument).takeUnretainedValue()
-        let bytes = unsafe ByteSlice(UnsafeRawBufferPointer(start: start, count: count))
-        return (isHeader == 0 ? running.take(body: bytes) : running.take(header: bytes.string)) ? 1 : 0
+        let bytes = unsafe UnsafeRawBufferPointer(start: start, count: count)
+        return unsafe (isHeader == 0 ? running.take(body: bytes) : running.take(header: String(decoding: bytes, as: UTF8.self)))
+            ? 1 : 0
     }
 }
 

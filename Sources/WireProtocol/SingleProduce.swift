@@ -6,48 +6,36 @@ package import Bytes
 
 /// A Produce request with the data of one partition.
 package struct SingleProduceRequest {
-    package let acks: Int16
-    package let timeoutMs: Int32
+    package private(set) var acks: Int16 = 0
+    package private(set) var timeoutMs: Int32 = 0
     /// The name in UTF-8; nil if the client names the topic by its id.
-    package let topicName: ByteSlice?
-    package let topicId: Uuid
-    package let partition: Int32
-    package let records: ByteSlice
+    package var topicName: ByteSlice? { name.map { frame[$0] } }
+    package private(set) var topicId = Uuid.zero
+    package private(set) var partition: Int32 = 0
+    package var records: ByteSlice { frame[batch] }
+    private let frame: ByteSlice
+    private var name: Range<Int>?
+    private var batch = 0..<0
 
     /// Reads a request of `version`. Returns nil for one with several partitions, a transaction, null records, unknown fields or a mistake:
     /// `ProduceRequest` reads it, or says what is wrong.
     package init?(_ reader: ByteReader, version: Int16) {
-        guard ProduceRequest.versions.contains(version), let read = try? SingleProduceRequest(reader, version) else { return nil }
-        self = read
-    }
-
-    private struct OtherForm: Error {}
-
-    private init(_ given: ByteReader, _ version: Int16) throws {
-        var reader = given
-        let isFlexible = version >= ProduceRequest.flexibleFrom
-        /// Reads a count or length, which is one more on the wire in flexible versions.
-        func length() throws -> Int {
-            try isFlexible
-                ? Int(reader.readUnsignedVarint("length")) - 1 : Int(reader.readInteger(Int32.self, "length"))
-        }
-        func textLength() throws -> Int { try isFlexible ? length() : Int(reader.readInteger(Int16.self, "length")) }
-        func endStruct() throws { if isFlexible, try reader.readInteger(UInt8.self, "tags") != 0 { throw OtherForm() } }
-        guard try textLength() == -1 else { throw OtherForm() }
-        acks = try reader.readInteger(Int16.self, "Acks")
-        timeoutMs = try reader.readInteger(Int32.self, "TimeoutMs")
-        guard try length() == 1 else { throw OtherForm() }
+        frame = reader.bytes
+        var fields = ShortFormReader(reader, isFlexible: version >= ProduceRequest.flexibleFrom)
+        fields.require(ProduceRequest.versions.contains(version))
+        fields.require(fields.textLength() == -1)
+        (acks, timeoutMs) = (fields.integer(), fields.integer())
+        fields.require(fields.length() == 1)
         if version < SingleProduceResponse.firstVersionWithIds {
-            topicName = try reader.readSlice(textLength(), "Name")
-            topicId = .zero
+            name = fields.skip(fields.textLength())
         } else {
-            topicName = nil
-            topicId = try reader.readUuid("TopicId")
+            topicId = fields.uuid()
         }
-        guard try length() == 1 else { throw OtherForm() }
-        partition = try reader.readInteger(Int32.self, "Index")
-        records = try reader.readSlice(length(), "Records")
-        for _ in 0..<3 { try endStruct() }
+        fields.require(fields.length() == 1)
+        partition = fields.integer()
+        batch = fields.skip(fields.length())
+        for _ in 0..<3 { fields.require(fields.tagCount() == 0) }
+        guard fields.fits else { return nil }
     }
 }
 

@@ -309,6 +309,42 @@ def commit(consumer, position):
         return None
 
 
+def test_a_reader_of_much_leaves_few_pieces_in_the_cache(node):
+    create(node, "t")
+    send(node, "t", range(3000))
+    leave_disk(node, "t")
+    assert read(node, "t") == list(range(3000))
+    # Of 630 kB in pieces of at most 10: eight that are read, and those that were on their way with the last one.
+    assert 0 < metric(node, "martlet_bucket_cache_bytes") < 200_000
+
+
+def test_a_fetch_of_many_partitions_in_the_bucket_holds_back_no_records_of_the_disk(make_tiered, store):
+    count = 250
+    node = make_tiered(store)
+    create(node, "wide", "-p", str(count))
+    martlet(node, "topic", "create", "warm")
+    producer = Producer({"bootstrap.servers": node.address, "log_level": 0})
+    for partition in range(count):
+        producer.produce("wide", str(partition), partition=partition)
+    assert producer.flush(120) == 0
+    until(lambda: len(list(node.folder.glob("wide-*/local-start-offset"))) == count, 240)
+    store.fault = lambda method, name: (503, "SlowDown") if method == "GET" and name.endswith(".log") else None
+    consumer = Consumer({"bootstrap.servers": node.address, "group.id": "g", "auto.offset.reset": "error", "log_level": 0})
+    consumer.assign([TopicPartition("warm", 0, 0), *(TopicPartition("wide", partition, 0) for partition in range(count))])
+    found = []
+
+    def has(number):
+        found.extend(message.value() for message in consumer.consume(count, 0.1))
+        return len(found) >= number
+
+    send(node, "warm", [1])
+    until(lambda: has(1))
+    store.fault = lambda *_: None
+    until(lambda: has(count + 1))
+    assert found[0] == value(1).encode() and sorted(map(int, found[1:])) == list(range(count))
+    consumer.close()
+
+
 def test_a_replica_moves_to_another_log_directory_with_its_history(make_tiered, store, tmp_path):
     folders = [tmp_path / "one" / name for name in ("data", "more")]
     node = make_tiered(store, f"log.dirs={folders[0]},{folders[1]}")

@@ -1,15 +1,18 @@
 """TLS on the listeners: for clients of every kind, with the files that people have, and between the nodes of a cluster."""
 import json
 import os
+import pathlib
 import signal
 import socket
 import ssl
+import struct
 import subprocess
 import time
 
 import pytest
 from confluent_kafka import Producer
 from conftest import BINARY, ROOT, Broker, free_port, until
+import test_cost as wire
 from test_tour import run
 
 PASSWORD = "secret"
@@ -314,31 +317,59 @@ def test_who_is_silent_or_sends_much_before_a_login_is_closed(make_secured, prot
         connection.close()
 
 
-def test_a_client_that_asks_for_new_keys_goes_on(make_secured):
-    broker = make_secured()
-    client = subprocess.Popen(
-        ["stdbuf", "-o0", "openssl", "s_client", "-connect", broker.secure, "-CAfile", broker.trust, "-tls1_3"],
-        stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, bufsize=0)
+class KeyChanger:
+    """A client of TLS 1.3 that can ask for new keys, as Java does after each 128 GB."""
 
+    def __init__(self, address, trust, cipher):
+        self.process = subprocess.Popen(
+            ["stdbuf", "-o0", "openssl", "s_client", "-connect", address, "-CAfile", trust, "-tls1_3", "-ciphersuites", cipher],
+            stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, bufsize=0)
+        self.read_until(self.process.stdout, b"read R BLOCK")
+
+    @staticmethod
     def read_until(stream, text):
         shown = b""
         while text not in shown:
-            piece = stream.read(4096)
-            assert piece, shown
+            piece = stream.read(1 << 20)
+            assert piece, shown[-2000:]
             shown += piece
 
-    try:
-        read_until(client.stdout, b"read R BLOCK")
-        for number in (7, 8):
-            # Java does so after each 128 GB.
-            client.stdin.write(b"K\n")
-            read_until(client.stderr, b"KEYUPDATE")
-            # ApiVersions, version 0.
-            client.stdin.write(bytes.fromhex(f"0000000a001200000000000{number}0000"))
-            read_until(client.stdout, bytes.fromhex(f"0000000{number}0000"))
-    finally:
-        client.kill()
-        client.wait()
+    def ask(self, key, version, body, expected):
+        self.process.stdin.write(wire.data(struct.pack(">hhih", key, version, 7, 0) + body))
+        self.read_until(self.process.stdout, expected)
+
+    def take_steps(self, steps, value):
+        """`value` is the last record of the topic "long"."""
+        partition = wire.array(wire.text("long") + wire.array(struct.pack(">iqi", 0, 0, 1 << 22)))
+        try:
+            for step in steps.split():
+                if step == "key":
+                    self.process.stdin.write(b"K\n")
+                    self.read_until(self.process.stderr, b"KEYUPDATE")
+                elif step == "versions":
+                    self.ask(18, 0, b"", bytes.fromhex("000000070000"))
+                else:
+                    self.ask(1, 4, struct.pack(">iiiib", -1, 0, 1, 1 << 22, 0) + partition, value)
+        finally:
+            self.process.kill()
+            self.process.wait()
+
+
+def kernel_sessions():
+    """How many connections the kernel has encrypted for; None if it cannot."""
+    counts = pathlib.Path("/proc/net/tls_stat")
+    return int(dict(line.split() for line in counts.read_text().splitlines())["TlsTxSw"]) if counts.exists() else None
+
+
+def test_clients_get_long_responses_and_new_keys_whoever_encrypts(make_secured):
+    broker = make_secured()
+    value, before = os.urandom(200_000).hex().encode(), kernel_sessions()
+    assert broker.martlet("produce", "long", input=(b"x" * 400_000 + b"\n") * 4 + value + b"\n").returncode == 0
+    ciphers = ["TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256"]
+    for cipher in ciphers:
+        for steps in ["versions fetch versions key versions fetch", "key versions fetch key versions fetch"]:
+            KeyChanger(broker.secure, broker.trust, cipher).take_steps(steps, value)
+    assert before is None or kernel_sessions() >= before + len(ciphers)
 
 
 def test_openssl_frees_nothing_at_the_exit_while_loops_use_it(make_secured, tmp_path):

@@ -136,6 +136,35 @@ private func exchange(
         }
     }
 
+    @Test func `a connection sends less in a turn beside one with small responses`() throws {
+        let content = ByteSlice(pattern(2_000_000))
+        let log = TurnLog()
+        try withWorld(loops: 1, calls: TurnCounting(log: log)) { world in
+            log.loop.withLock { $0 = world.loops[0] as? RealLoop }
+            let server = Inbox<Event>()
+            let first = Mutex<Confined<any Transport>?>(nil)
+            let listener = try world.network.listen(loopback) { transport in
+                transport.start(
+                    Recorder(transport, server) { transport, _ in
+                        let own = Confined(transport, to: transport.loop)
+                        let other = first.withLock { exchange(&$0, with: own) }
+                        (other?.value ?? transport).send([.bytes(content.prefix(1))])
+                        if other != nil { transport.send([.bytes(content)]) }
+                    })
+            }
+            let (quiet, reader) = (PlainPeer(port: listener.address.port), PlainPeer(port: listener.address.port))
+            quiet.write([1])
+            #expect(quiet.read(1).count == 1)
+            reader.write([1])
+            #expect(reader.read(content.count) == content.array)
+            _ = world.inside { $0.index }
+            // Later turns depend on the clock.
+            let sums = log.sent.withLock { $0.sorted { $0.key < $1.key }.map(\.value) }
+            #expect(sums[0] == 1 && sums[1] > 1 && sums[1] <= SocketTransport.politeShare + 1)
+            log.loop.withLock { $0 = nil }
+        }
+    }
+
     @Test func `one connection is read once in a turn`() throws {
         let log = TurnLog()
         try withWorld(loops: 1, calls: TurnCounting(log: log)) { world in

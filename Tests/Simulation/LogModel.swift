@@ -150,7 +150,7 @@ private final class LogHistory {
             }
         }
         var plan = current.plan(batches, epoch: LeaderEpoch(epoch), at: Instant(nanoseconds: 0))
-        if plan.outcomes.contains(where: { $0.verdict != .append }) { violate("refused \(plan.outcomes)") }
+        if plan.leavesOut { violate("refused a batch") }
         try current.write(&plan)
         if world.chance(10) { return try takeBack(plan) }
         current.publish(plan)

@@ -42,6 +42,8 @@ int martlet_signal_route(int number, int descriptor);
 void martlet_signals_at_start(int code);
 /// Returns the next signal in the pipe; 0 if there is none.
 int martlet_signal_next(int descriptor);
+/// Asks for a time slice of the calling thread. From Linux 6.12 on, a thread that wakes takes the processor from one with a longer slice.
+void martlet_shorten_time_slice(uint64_t nanoseconds);
 /// Sets the name of a thread (pthread_t) for tools. Linux keeps 15 bytes.
 void martlet_name_thread(unsigned long thread, const char *name);
 /// Makes a write to a closed connection an error instead of a signal.

@@ -71,8 +71,13 @@ size_t martlet_tls_take_back(martlet_tls_session *session);
 /// The number of bytes for the peer, for which `martlet_tls_drain` must have room. Every call can leave some.
 size_t martlet_tls_waiting(martlet_tls_session *session);
 void martlet_tls_drain(martlet_tls_session *session, void *bytes);
-/// Decrypts. Returns the number of bytes, 0 if more are needed, -1 after a failure, -2 if the peer has ended the session.
-int martlet_tls_read(martlet_tls_session *session, void *bytes, size_t capacity);
+/// Why a read has ended: another one may find more; it needs bytes of the peer; the peer has ended the session; it has failed.
+#define MARTLET_TLS_MORE 0
+#define MARTLET_TLS_DRAINED 1
+#define MARTLET_TLS_ENDED 2
+#define MARTLET_TLS_FAILED 3
+/// Decrypts as many records as have room, and returns the number of their bytes. These are good whatever `end` says.
+size_t martlet_tls_read(martlet_tls_session *session, void *bytes, size_t capacity, int *end);
 /// Encrypts all of it. Returns the number of bytes in `target`, -1 after a failure. What has no room there is left for `martlet_tls_drain`.
 long martlet_tls_write(martlet_tls_session *session, const void *bytes, size_t count, void *target, size_t room);
 /// Tells the peer that nothing follows.
@@ -83,6 +88,11 @@ int martlet_tls_peer_certificate(martlet_tls_session *session, martlet_tls_certi
 int martlet_tls_refused_certificate(martlet_tls_session *session, martlet_tls_certificate *found);
 /// What is encrypted from now on has another key, if the peers speak TLS 1.3.
 void martlet_tls_renew_key(martlet_tls_session *session);
+/// Lets the kernel encrypt what is written to `socket` from now on. It must have all that the session has encrypted so far, and gets no
+/// more of that. Returns 0, then and ever after, if the kernel, the library or the version of TLS cannot, or if the session is a client's.
+int martlet_tls_hand_over(martlet_tls_session *session, int socket);
+/// `martlet_tls_end` for such a socket. Returns 0 if the socket has no room now.
+int martlet_tls_end_in_kernel(int socket);
 
 // MARK: Digests of passwords
 

@@ -121,6 +121,10 @@ private final class FolderFile: File {
         try guarded("pwritev") { () throws(FileError) in try inner.write(slices, at: position) }
     }
 
+    func write(_ slice: ByteSlice, at position: Int) throws(FileError) {
+        try guarded("pwritev") { () throws(FileError) in try inner.write(slice, at: position) }
+    }
+
     func sync() throws(FileError) {
         try guarded("fdatasync") { () throws(FileError) in try inner.sync() }
     }

@@ -96,6 +96,10 @@ package struct StorageFile: Sendable {
         do { try file.write(slices, at: position) } catch { throw StorageError(error) }
     }
 
+    func write(_ slice: ByteSlice, at position: Int) throws(StorageError) {
+        do { try file.write(slice, at: position) } catch { throw StorageError(error) }
+    }
+
     package func sync() throws(StorageError) {
         do { try file.sync() } catch { throw StorageError(error) }
     }

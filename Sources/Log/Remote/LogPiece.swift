@@ -14,9 +14,12 @@ package final class LogPiece: Sendable {
     /// Whether the last read has reached the end of the piece.
     package let isPassed = Atomic(false)
 
-    /// Checks the batches in `file`, which are those of the piece with `index` in `object`. Reads all of them, so only for the pool.
+    /// Checks the batches in `file`, which are those of the piece with `index` in `object`. Reads all of them, so not for a loop.
+    /// `betweenBlocks` runs after each block of the file.
     package init(
-        _ file: any File, index: Int, of object: ObjectList.Object, _ facts: ObjectFacts, path: String, _ fileSystem: any FileSystem
+        _ file: any File, index: Int, of object: ObjectList.Object, _ facts: ObjectFacts, path: String,
+        _ fileSystem: any FileSystem,
+        betweenBlocks: () -> Void = {}
     ) throws(StorageError) {
         let end = min(object.usableEnd, index + 1 < facts.pieces.count ? facts.pieces[index + 1].base : object.name.end)
         let (base, size) = (facts.pieces[index].base, facts.range(of: index, in: object).count)
@@ -24,6 +27,7 @@ package final class LogPiece: Sendable {
         var scanner = SegmentScanner(file, offset: base, fileSize: size)
         let configuration = LogConfiguration()
         while let batch = try scanner.next(), batch.header.baseOffset < end {
+            if scanner.position % SegmentBlocks.size < batch.header.byteCount { betweenBlocks() }
             let admission = tail.advance(batch.header, configuration, mayRoll: false)
             if let entry = admission.offsetEntry { positions.append(entry) }
             if let entry = admission.timeEntry { times.append(entry) }

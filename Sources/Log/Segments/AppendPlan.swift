@@ -25,9 +25,11 @@ extension PartitionLog {
         private(set) var entries: [Entry] = []
         /// The size of all batches.
         package private(set) var byteCount = 0
-        /// One for each batch of the request, in order.
-        package private(set) var outcomes: [Outcome] = []
-        let before: LogTail
+        /// One for each batch of the request, in order. Empty while `entries` has all batches.
+        private var outcomes: [Outcome] = []
+        package let firstOffset: Offset
+        /// The size of the active segment before.
+        let firstPosition: Int
         let now: Instant
         private(set) var after: LogTail
         /// The segments that `write` has begun.
@@ -43,21 +45,27 @@ extension PartitionLog {
 
         /// A plan for `count` batches.
         init(for count: Int, behind tail: LogTail, at now: Instant) {
-            before = tail
+            (firstOffset, firstPosition) = (tail.endOffset, tail.segmentSize)
             self.now = now
             after = tail
             entries.reserveCapacity(count)
-            outcomes.reserveCapacity(count)
         }
 
         /// Whether a segment ends with this plan.
         package var rolls: Bool { !sealed.isEmpty }
         /// Whether some batches of the request will not be written.
-        package var leavesOut: Bool { entries.count < outcomes.count }
-        package var firstOffset: Offset { before.endOffset }
+        package var leavesOut: Bool { !outcomes.isEmpty }
         package var endOffset: Offset { after.endOffset }
 
-        mutating func leaveOut(_ outcome: Outcome) { outcomes.append(outcome) }
+        /// The result for the batch of the request with this index.
+        package func outcome(_ index: Int) -> Outcome {
+            leavesOut ? outcomes[index] : Outcome(verdict: .append, baseOffset: entries[index].batch.header.baseOffset)
+        }
+
+        mutating func leaveOut(_ left: Outcome) {
+            if !leavesOut { outcomes = entries.indices.map(outcome) }
+            outcomes.append(left)
+        }
 
         mutating func add(
             _ batch: RecordBatch, _ configuration: LogConfiguration, _ producers: inout ProducerStates
@@ -72,7 +80,7 @@ extension PartitionLog {
             if let entry = add(batch, &producers) { aborted[entries.count] = entry }
             entries.append(Entry(batch: batch, admission: admission))
             byteCount += batch.header.byteCount
-            outcomes.append(Outcome(verdict: .append, baseOffset: batch.header.baseOffset))
+            if leavesOut { outcomes.append(Outcome(verdict: .append, baseOffset: batch.header.baseOffset)) }
         }
 
         private mutating func add(_ batch: RecordBatch, _ producers: inout ProducerStates) -> AbortedTransaction? {

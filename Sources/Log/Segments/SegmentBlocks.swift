@@ -6,8 +6,8 @@ import Environment
 import Records
 
 struct SegmentBlocks {
-    /// The size of a block. A larger batch is read at once.
-    static let size = 1 << 20
+    /// The size of a block; the C library would map and unmap each one of 256 KiB. A larger batch is read at once.
+    static let size = 240 << 10
 
     private let file: any File
     private let end: Int

@@ -24,7 +24,7 @@ struct SegmentReading {
     private static let askedAtOnce = 128 << 10
     /// At most this many bytes are verified on an event loop.
     private static let checkedInline = 128 << 10
-    private static let loadedAtOnce = 256 << 10
+    private static let loadedAtOnce = 128 << 10
     /// An incomplete last batch of up to this size is sent: to find its start costs more.
     private static let unfinishedMax = 4 << 10
 
@@ -34,7 +34,7 @@ struct SegmentReading {
     private let bound: Offset
     private let isActive: Bool
     private let wait: DiskAccess
-    private let scratch = Memory(capacity: BatchHeader.size)
+    private let scratch: Memory
     /// The range that the last checks found in memory.
     private var resident = 0..<0
     /// The least number of bytes that the next check of residency covers.
@@ -44,10 +44,12 @@ struct SegmentReading {
     /// The last damage that `next` skipped.
     private(set) var passed: Damage?
 
-    /// `expecting` is about the number of bytes that will be read from the first batch on.
+    /// `expecting` is about the number of bytes that will be read from the first batch on. `scratch` has room for a header.
     init(
-        _ log: PartitionLog, _ index: Int, in view: PartitionLog.Published, _ wait: DiskAccess, expecting: Int = 0
+        _ log: PartitionLog, _ index: Int, in view: PartitionLog.Published, _ wait: DiskAccess, expecting: Int = 0,
+        scratch: Memory? = nil
     ) {
+        self.scratch = scratch ?? Memory(capacity: BatchHeader.size)
         segment = view.segments[index]
         self.log = log
         self.wait = wait
@@ -86,6 +88,9 @@ struct SegmentReading {
         guard mayBlock, !segment.isResident(range) else { return }
         let file = try segment.file()
         file.willNeed(range)
+        // The last byte mostly arrives last, and then nothing need be copied.
+        _ = try file.storage.read(at: range.upperBound - 1, count: 1)
+        guard !segment.isResident(range) else { return }
         var position = range.lowerBound
         while position < range.upperBound {
             let count = min(SegmentReading.loadedAtOnce, range.upperBound - position)

@@ -74,6 +74,17 @@ package final class RealFile: File {
         }
     }
 
+    package func write(_ slice: ByteSlice, at position: Int) throws(FileError) {
+        precondition(position >= 0, "a position in a file")
+        guard !slice.isEmpty else { return }
+        // Safety: the slice keeps its block alive during the call.
+        let result = unsafe withUnsafePointer(to: slice.gathered) {
+            unsafe calls.write(descriptor.raw, at: position, UnsafeBufferPointer(start: $0, count: 1))
+        }
+        guard result > 0 || result == -Int(EINTR) else { throw error(result == 0 ? -Int(EIO) : result, "pwritev") }
+        if result < slice.count { try write([slice.dropFirst(max(0, result))], at: position + max(0, result)) }
+    }
+
     /// Writes `slices` without their first `skipped` bytes, with one system call.
     private func writeOnce(_ slices: ArraySlice<ByteSlice>, _ skipped: Int, at position: Int) -> Int {
         let count = min(slices.count, RealFile.piecesMax)

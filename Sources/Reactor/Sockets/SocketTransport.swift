@@ -1,7 +1,7 @@
 // One TCP connection. All functions are called on the thread of its event loop.
 //
 // Fairness: in one turn of the loop a connection receives once, at most `receiveMax` bytes, and sends at most `sendShare` bytes, or
-// a little more if that is all. The rest follows in later turns, even if the kernel would accept it at once. The connection waits
+// a little more if that is all; less beside connections with small responses. The rest follows in later turns, even if the kernel would accept it at once. The connection waits
 // for writability only after the kernel has rejected bytes. An idle connection has this object and a slot of the poller, but no
 // buffer.
 
@@ -19,6 +19,9 @@ import Synchronization
 package final class SocketTransport: Transport, EventSource {
     /// The greatest number of bytes that a connection sends in one turn.
     package static let sendShare = 256 * 1024
+    /// The share for `politeNanoseconds` after another connection has sent no more than `sendRest`. It takes four times the system calls.
+    package static let politeShare = 64 * 1024
+    private static let politeNanoseconds: Int64 = 20_000_000
     /// A rest of up to this size is sent in the same turn, so that the header of a response does not need another one.
     package static let sendRest = 16 * 1024
     /// The greatest number of bytes that a connection receives in one turn.
@@ -74,6 +77,7 @@ package final class SocketTransport: Transport, EventSource {
         owner.assertInside()
         guard socket >= 0, !isDraining else { return }
         queue.append(pieces)
+        if queue.unsentCount <= SocketTransport.sendRest { owner.lastShortSend = (socket, owner.now) }
         flush()
     }
 
@@ -94,6 +98,8 @@ package final class SocketTransport: Transport, EventSource {
             end(.failed(error))
         }
     }
+
+    package var descriptor: Int32? { socket >= 0 ? socket : nil }
 
     package func closeAfterSending() {
         owner.assertInside()
@@ -229,8 +235,14 @@ package final class SocketTransport: Transport, EventSource {
 
     /// The number of bytes that may still be sent in this turn.
     private var share: Int {
-        get { shareTurn == owner.turn ? shareLeft : SocketTransport.sendShare }
+        get { shareTurn == owner.turn ? shareLeft : wholeShare }
         set { (shareTurn, shareLeft) = (owner.turn, newValue) }
+    }
+
+    private var wholeShare: Int {
+        let other = owner.lastShortSend
+        let isPolite = other.socket != socket && other.at.nanoseconds > owner.now.nanoseconds - SocketTransport.politeNanoseconds
+        return isPolite ? SocketTransport.politeShare : SocketTransport.sendShare
     }
 
     /// Sends until the queue is empty, the kernel accepts no more, or the share of this turn is used up. With `gathers` the loop

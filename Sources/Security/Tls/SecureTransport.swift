@@ -2,7 +2,7 @@
 //
 // OpenSSL never sees the socket: it reads what the other connection has received from there, and writes what is for the peer into the block
 // that is sent. So an idle connection has no buffer. Ranges of files are read piece by piece, so that a connection holds no more than
-// `encryptedMax` bytes of them.
+// `encryptedMax` bytes of them. Where the kernel can encrypt, it takes over sending with the first long range, which then goes by `sendfile`.
 
 import Basics
 import Bytes
@@ -19,6 +19,14 @@ final class SecureTransport: Transport, TransportHandler {
 
     private enum State {
         case handshake, open, closed
+    }
+
+    /// Who encrypts.
+    private enum Sender {
+        /// OpenSSL, until the kernel is asked.
+        case library
+        case libraryForGood
+        case kernel
     }
 
     /// The time that a peer has for its handshake.
@@ -57,6 +65,7 @@ final class SecureTransport: Transport, TransportHandler {
     private var deadline = Instant.distantFuture
     /// The bytes that the present key has encrypted.
     private var keyCount = 0
+    private var sender = Sender.library
     private var handler: (any TransportHandler)?
     private var timer: TimerToken?
     private var queue: [Outgoing] = []
@@ -100,6 +109,8 @@ final class SecureTransport: Transport, TransportHandler {
 
     func send(_ pieces: [Outgoing]) {
         guard state != .closed, !isDraining else { return }
+        if sender == .library, state == .open, unsentCount == 0 { handOver(for: pieces) }
+        guard sender != .kernel else { return sendByKernel(pieces) }
         queue += pieces.filter { $0.count > 0 }
         queuedCount += pieces.reduce(0) { $0 + $1.count }
         encryptQueue()
@@ -250,7 +261,7 @@ final class SecureTransport: Transport, TransportHandler {
     // MARK: Receiving
 
     /// Runs `call` with what the peer has sent, and keeps what it does not read.
-    private func withInput(_ call: () -> Int32) -> Int32 {
+    private func withInput<Result>(_ call: () -> Result) -> Result {
         let given = input
         let (result, rest) = unsafe given.withUnsafeBytes { bytes in
             unsafe martlet_tls_give(session, bytes.baseAddress, bytes.count)
@@ -264,29 +275,33 @@ final class SecureTransport: Transport, TransportHandler {
     private func decrypt() {
         while state == .open, isReading, reason == nil {
             let asked = handler?.receiveTarget()
-            let memory = asked?.memory ?? loop.buffers.allocate(capacity: SecureTransport.recordSize)
-            let start = asked?.offset ?? 0
-            let room = min(asked?.capacity ?? memory.capacity, SecureTransport.recordSize)
+            let memory =
+                asked?.memory
+                ?? loop.buffers.allocate(capacity: expectsMore ? SecureTransport.partSize : SecureTransport.recordSize)
+            let (start, room) = (asked?.offset ?? 0, min(asked?.capacity ?? memory.capacity, SecureTransport.partSize))
+            var end: Int32 = 0
             // Safety: the bytes belong to the handler that asked for them, or to the new block.
             let count = withInput {
                 unsafe memory.withMutableBytes(in: start..<start + room) {
-                    unsafe martlet_tls_read(session, $0.baseAddress, $0.count)
+                    unsafe martlet_tls_read(session, $0.baseAddress, $0.count, &end)
                 }
             }
-            if count > 0 {
-                handler?.received(ByteSlice(memory, offset: start, count: Int(count)), isInTarget: asked != nil)
-                continue
-            }
-            if count == -1 { fail(TlsContext.lastError()) }
-            if count == -2 {
+            // Before the handler makes OpenSSL forget it.
+            let failure = end == MARTLET_TLS_FAILED ? TlsContext.lastError() : nil
+            if count > 0 { handler?.received(ByteSlice(memory, offset: start, count: count), isInTarget: asked != nil) }
+            if let failure { fail(failure) }
+            // The handler may have stopped reading, to finish the requests that came before. The next read finds the end again.
+            if end == MARTLET_TLS_ENDED, count > 0 { continue }
+            if end == MARTLET_TLS_ENDED {
                 reason = .endOfStream
                 plain.close()
             }
-            break
+            guard end == MARTLET_TLS_MORE else { break }
         }
         guard state == .open else { return }
         sendEncrypted()
-        guard plain.unsentCount > SecureTransport.unreadMax else { return }
+        // When the kernel encrypts, the other connection has whole responses, and nothing of OpenSSL.
+        guard sender != .kernel, plain.unsentCount > SecureTransport.unreadMax else { return }
         reason = .failed(NetworkError(.insecure, "the peer does not read what it asks for"))
         plain.close()
     }
@@ -296,6 +311,7 @@ final class SecureTransport: Transport, TransportHandler {
     /// Encrypts queued data while the other connection has room.
     private func encryptQueue() {
         guard state == .open, reason == nil else { return }
+        guard sender != .kernel else { return endByKernel() }
         var next = 0
         while next < queue.count, plain.unsentCount < SecureTransport.encryptedMax {
             guard let plaintext = nextPart(&next) else { break }
@@ -379,7 +395,39 @@ final class SecureTransport: Transport, TransportHandler {
         let memory = loop.buffers.allocate(capacity: waiting)
         // Safety: the block is new, and has room for all.
         unsafe memory.withMutableBytes(in: 0..<waiting) { unsafe martlet_tls_drain(session, $0.baseAddress) }
-        plain.send([.bytes(ByteSlice(memory, offset: 0, count: waiting))])
+        // Its alerts have numbers that the kernel has used.
+        if sender != .kernel { plain.send([.bytes(ByteSlice(memory, offset: 0, count: waiting))]) }
+    }
+
+    // MARK: Sending by the kernel
+
+    /// Asks the kernel to encrypt from now on, if `pieces` have a range of a file that is worth it. Nothing may be unsent.
+    private func handOver(for pieces: [Outgoing]) {
+        guard
+            pieces.contains(where: { if case .file(let region) = $0 { region.count >= SecureTransport.recordSize } else { false } }
+            ),
+            unsafe martlet_tls_waiting(session) == 0
+        else { return }
+        let isTaken = plain.descriptor.map { unsafe martlet_tls_hand_over(session, $0) == 1 } ?? false
+        sender = isTaken ? .kernel : .libraryForGood
+    }
+
+    /// The kernel gets no further key. So the connection ends with this one, and the client makes another.
+    private func sendByKernel(_ pieces: [Outgoing]) {
+        guard reason == nil else { return }
+        plain.send(pieces)
+        keyCount += pieces.reduce(0) { $0 + $1.count }
+        if keyCount > SecureTransport.keyMax { closeAfterSending() }
+    }
+
+    /// While the kernel has no room for the last alert, it may hold a part of the last record, which a close would drop.
+    private func endByKernel(attemptsLeft: Int = 250) {
+        guard isDraining, timer == nil, plain.unsentCount == 0, let socket = plain.descriptor else { return }
+        guard martlet_tls_end_in_kernel(socket) == 0, attemptsLeft > 0 else { return plain.closeAfterSending() }
+        timer = loop.schedule(at: loop.now + .milliseconds(20)) { [weak self] in
+            self?.timer = nil
+            self?.endByKernel(attemptsLeft: attemptsLeft - 1)
+        }
     }
 }
 

@@ -13,7 +13,7 @@ extension ByteWriter {
 
     /// A length of 4 bytes, or as a varint plus one in flexible versions; -1 for null.
     @inline(never)
-    private mutating func writeLength(_ length: Int, _ flexible: Bool) {
+    mutating func writeLength(_ length: Int, _ flexible: Bool) {
         if flexible {
             writeUnsignedVarint(UInt32(truncatingIfNeeded: length + 1))
         } else {

@@ -63,7 +63,7 @@ extension PartitionLog {
         var plan = plan(batches, epoch: LeaderEpoch(epoch), at: Instant(nanoseconds: 0))
         try write(&plan)
         publish(plan)
-        return plan.outcomes
+        return batches.indices.map(plan.outcome)
     }
 }
 

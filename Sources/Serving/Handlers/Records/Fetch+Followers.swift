@@ -15,8 +15,9 @@ extension FetchHandler {
         let replicas = shard.replicas
         let view = shard.view
         let eligibleEpoch = view.eligibleEpoch(of: follower)
-        for (key, state) in partitions {
-            guard let replica = topic(of: state)?.replicas[state.partition], let epoch = replica.leaderEpoch,
+        for state in partitions {
+            let key = state.key
+            guard let replica = topic(key)?.replicas[key.partition], let epoch = replica.leaderEpoch,
                 state.position.leaderEpoch.rawValue < 0 || state.position.leaderEpoch == epoch
             else { continue }
             // The offset proves nothing if it lies outside this log, or if the follower's log differs from it.
@@ -58,12 +59,10 @@ extension FetchHandler {
     /// Counts the bytes that throttled replicas get, in sync or not.
     func countThrottled(_ results: [PartitionRead]) {
         let replicas = shard.replicas
-        let bytes = zip(partitions, results).reduce(0) { bytes, entry in
-            let ((_, state), result) = entry
-            guard result.count > 0, topic(of: state)?.isThrottledLeader(state.partition, on: replicas.node.nodeId) ?? false else {
-                return bytes
-            }
-            return bytes + result.count
+        var bytes = 0
+        for index in results.indices where results[index].count > 0 {
+            let key = partitions[index].key
+            if topic(key)?.isThrottledLeader(key.partition, on: replicas.node.nodeId) ?? false { bytes += results[index].count }
         }
         replicas.quotas.leader.record(bytes, at: call.loop.now)
     }

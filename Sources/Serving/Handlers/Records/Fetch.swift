@@ -1,5 +1,5 @@
 // Fetch: tells a `ReadOperation` what to read, and makes the response of its results. `FetchSessions` says which partitions a request reads,
-// and `Fetch+Followers` has what only fetches of followers need.
+// `Fetch+Followers` has what only fetches of followers need, and `Fetch+Single` the short way for one partition.
 
 import Access
 import Authorization
@@ -29,91 +29,104 @@ final class FetchHandler: ReadClient {
     private let rack: String
 
     static func handle(_ request: FetchRequest, _ call: Call) {
-        let fetch: FetchHandler
+        let terms = FetchTerms(request, version: call.version)
+        FetchHandler(terms, request.namedPartitions, forgotten: request.forgottenPartitions, rack: request.rackId, call)?.start(
+            terms)
+    }
+
+    /// Returns nil, and responds, if the request does not fit its session.
+    init?(_ terms: FetchTerms, _ named: [RequestedPartition], forgotten: [PartitionKey] = [], rack: String = "", _ call: Call) {
         do throws(FetchSessionError) {
-            fetch = try FetchHandler(request, call)
+            requested = try call.shard.sessions.partitions(
+                terms, named: named, forgotten: forgotten, version: call.version, now: call.loop.now,
+                call.shard.node.environment.random)
         } catch {
-            return call.answer(FetchResponse { $0.errorCode = error.code })
+            call.answer(FetchResponse { $0.errorCode = error.code })
+            return nil
         }
-        var bytesMax = min(Int(max(0, request.maxBytes)), call.shard.limits.fetchBytesMax)
-        var limit: PartitionReader.Limit = request.isolationLevel == 1 ? .lastStable : .highWatermark
-        if let follower = fetch.follower {
-            (call.kind, limit) = (.replication, .logEnd)
+        self.call = call
+        usesTopicIds = call.version >= 13
+        follower = terms.replicaId < 0 ? nil : NodeId(terms.replicaId)
+        self.rack = terms.replicaId < 0 ? rack : ""
+    }
+
+    func start(_ terms: FetchTerms) {
+        var bytesMax = terms.bytesMax(in: shard)
+        if let follower {
+            call.kind = .replication
             if call.access?.allows(.clusterAction, .cluster) ?? true {
-                fetch.recordFollowerProgress(follower, brokerEpoch: call.version >= 15 ? request.replicaState.replicaEpoch : -1)
+                recordFollowerProgress(follower, brokerEpoch: terms.replicaEpoch)
             }
         } else {
             bytesMax = min(bytesMax, call.fetchBytesMax)
         }
         ReadOperation.start(
-            call.shard.context, for: call, fetch, limit: limit, bytesMin: Int(request.minBytes), bytesMax: bytesMax,
-            waitMs: request.maxWaitMs)
-    }
-
-    private init(_ request: FetchRequest, _ call: Call) throws(FetchSessionError) {
-        self.call = call
-        usesTopicIds = call.version >= 13
-        let replica = call.version >= 15 ? request.replicaState.replicaId : request.replicaId
-        follower = replica < 0 ? nil : NodeId(replica)
-        rack = follower == nil ? request.rackId : ""
-        requested = try call.shard.sessions.partitions(
-            of: request, version: call.version, isFollower: follower != nil, now: call.loop.now,
-            call.shard.node.environment.random)
+            shard.context, for: call, self, limit: terms.limit, bytesMin: Int(terms.minBytes), bytesMax: bytesMax,
+            waitMs: terms.maxWaitMs)
     }
 
     var shard: Shard { call.shard }
     /// The partitions to read, in order.
-    var partitions: [(key: PartitionKey, state: FetchSessionPartition)] { requested.partitions }
+    var partitions: [RequestedPartition] { requested.partitions }
 
-    func topic(of state: FetchSessionPartition) -> TopicView? {
-        shard.context.topic(state.topicName, state.topicId, usesIds: usesTopicIds)
-    }
+    func topic(_ key: PartitionKey) -> TopicView? { shard.context.topic(key.topicName, key.topicId, usesIds: usesTopicIds) }
 
     func sources() -> [PartitionReader.Source] {
-        let access = call.access
+        let (access, partitions) = (call.access, partitions)
         // Consumers that know of racks may read from a follower (KIP-392).
         let mayUseFollower = follower == nil && call.version >= 11
-        return partitions.map { key, state in
-            let topic = topic(of: state)
-            if let access, let name = usesTopicIds ? topic?.name : state.topicName,
+        return partitions.indices.map { index in
+            let (key, position) = (partitions[index].key, partitions[index].position)
+            let topic = topic(key)
+            if let access, let name = usesTopicIds ? topic?.name : key.topicName,
                 !access.allowsFetch(from: name, isFollower: follower != nil)
             {
                 return .known(PartitionRead(.notAllowed))
             }
-            if let error = followerErrors[key] { return .known(PartitionRead(error)) }
+            if !followerErrors.isEmpty, let error = followerErrors[key] { return .known(PartitionRead(error)) }
             let source = PartitionReader.Source(
-                state.partition, of: topic, state.position, mayUseFollower: mayUseFollower, rack: rack, shard.context)
+                key.partition, of: topic, position, mayUseFollower: mayUseFollower, rack: rack, shard.context)
             guard let follower, let topic, case .replica(let replica, _) = source, isThrottled(follower, replica, topic) else {
                 return source
             }
-            return .known(throttledResult(replica, state.position))
+            return .known(throttledResult(replica, position))
         }
     }
 
     // MARK: Response
 
     func finish(_ results: [PartitionRead]) {
-        var response = FetchResponse()
+        var throttleTimeMs: Int32 = 0
         if follower != nil {
             countThrottled(results)
         } else {
             var bytes = 0
             for index in results.indices { bytes += results[index].count }
             let (delay, isRefused) = call.recordFetch(bytes)
-            response.throttleTimeMs = Int32(clamping: delay.wholeMilliseconds)
-            if isRefused { return respondWithoutRecords(response) }
+            throttleTimeMs = Int32(clamping: delay.wholeMilliseconds)
+            if isRefused { return respondWithoutRecords(FetchResponse { $0.throttleTimeMs = throttleTimeMs }) }
         }
-        response.sessionId = requested.session?.id ?? 0
-        var served: Set<PartitionKey> = []
-        for (index, (key, state)) in zip(results.indices, partitions) {
-            if requested.session != nil, results[index].count > 0 { served.insert(key) }
-            count(results[index].count, hasFailed: results[index].error != nil, results[index].replica)
-            if requested.session == nil || recordResult(results[index], key) {
-                add(data(results[index], of: state.partition), of: state, to: &response)
-            }
+        for index in results.indices { count(results[index].count, hasFailed: results[index].error != nil, results[index].replica) }
+        guard results.count == 1, throttleTimeMs == 0, !call.isTimed, results[0].isPlain, isNews(results[0], partitions[0].sent)
+        else {
+            return respond(results, throttleTimeMs)
         }
-        requested.session?.rotate(served)
-        addLeaderEndpoints(&response)
+        partitions[0].sent?.record(results[0])
+        requested.session?.rotate()
+        call.answer(SingleFetchResponse(results[0], of: partitions[0].key, sessionId: requested.session?.id ?? 0))
+    }
+
+    private func respond(_ results: [PartitionRead], _ throttleTimeMs: Int32) {
+        var response = FetchResponse()
+        (response.throttleTimeMs, response.sessionId) = (throttleTimeMs, requested.session?.id ?? 0)
+        let partitions = partitions
+        for index in results.indices {
+            let (key, sent) = (partitions[index].key, partitions[index].sent)
+            if isNews(results[index], sent) { add(data(results[index], of: key.partition), of: key, to: &response) }
+            sent?.record(results[index])
+        }
+        requested.session?.rotate()
+        if results.indices.contains(where: { results[$0].leader != nil }) { addLeaderEndpoints(&response) }
         call.answer(response)
     }
 
@@ -135,17 +148,11 @@ final class FetchHandler: ReadClient {
         }
     }
 
-    /// Records in the session what the client learns of a partition. Returns whether the response must name the partition.
-    private func recordResult(_ result: PartitionRead, _ key: PartitionKey) -> Bool {
-        guard let session = requested.session, var state = session.partitions[key] else { return true }
-        let isNews =
-            requested.isFull || result.isUrgent || result.hasNewHighWatermark || result.count > 0 || state.hadError
-            || state.sentHighWatermark != result.highWatermark.rawValue || state.sentStartOffset != result.logStart.rawValue
-        state.sentHighWatermark = result.highWatermark.rawValue
-        state.sentStartOffset = result.logStart.rawValue
-        state.hadError = result.error != nil
-        session.partitions[key] = state
-        return isNews
+    /// Whether the response must name the partition.
+    private func isNews(_ result: PartitionRead, _ sent: SentPartition?) -> Bool {
+        guard let sent else { return true }
+        return requested.isFull || result.isUrgent || result.hasNewHighWatermark || result.count > 0 || sent.hadError
+            || sent.highWatermark != result.highWatermark.rawValue || sent.startOffset != result.logStart.rawValue
     }
 
     private func data(_ result: PartitionRead, of partition: Int32) -> FetchResponse.PartitionData {
@@ -174,10 +181,10 @@ final class FetchHandler: ReadClient {
     }
 
     private func add(
-        _ data: FetchResponse.PartitionData, of state: FetchSessionPartition, to response: inout FetchResponse
+        _ data: FetchResponse.PartitionData, of key: PartitionKey, to response: inout FetchResponse
     ) {
         let isSame = response.responses.last.map {
-            usesTopicIds ? $0.topicId == state.topicId : $0.topic == state.topicName
+            usesTopicIds ? $0.topicId == key.topicId : $0.topic == key.topicName
         }
         if isSame ?? false {
             response.responses[response.responses.count - 1].partitions.append(data)
@@ -185,8 +192,8 @@ final class FetchHandler: ReadClient {
         }
         response.responses.append(
             FetchResponse.FetchableTopicResponse {
-                $0.topic = state.topicName
-                $0.topicId = state.topicId
+                $0.topic = key.topicName
+                $0.topicId = key.topicId
                 $0.partitions = [data]
             })
     }
@@ -200,5 +207,18 @@ final class FetchHandler: ReadClient {
             }
         }
         if !ids.isEmpty { response.nodeEndpoints = call.endpoints(of: ids) }
+    }
+}
+
+extension FetchTerms {
+    var limit: PartitionReader.Limit { replicaId >= 0 ? .logEnd : isolationLevel == 1 ? .lastStable : .highWatermark }
+
+    func bytesMax(in shard: Shard) -> Int { min(Int(max(0, maxBytes)), shard.limits.fetchBytesMax) }
+}
+
+extension SentPartition {
+    fileprivate func record(_ result: PartitionRead) {
+        (highWatermark, startOffset) = (result.highWatermark.rawValue, result.logStart.rawValue)
+        (hadError, hadRecords) = (result.error != nil, result.count > 0)
     }
 }

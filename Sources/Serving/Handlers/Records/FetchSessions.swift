@@ -11,27 +11,37 @@ import Operations
 import Replicas
 import WireProtocol
 
-/// What a client wants of one partition, and what the last response said about it.
-struct FetchSessionPartition {
-    var topicId: Uuid
-    var topicName: String
-    var partition: Int32
-    var position = ReadPosition()
-    /// The log start offset of a follower.
-    var logStartOffset: Int64 = -1
-    /// High watermark in the last response; -2 before the first one.
-    var sentHighWatermark: Int64 = -2
-    var sentStartOffset: Int64 = -2
-    var hadError = false
-}
-
+/// A partition as a request names it: its topic has a name or an id, not both.
 struct PartitionKey: Hashable {
     var topicId: Uuid
     var topicName: String
     var partition: Int32
 }
 
-/// One session. Partitions are read in `order`; those that had records move to its end.
+/// What a client wants of one partition.
+struct RequestedPartition {
+    let key: PartitionKey
+    var position: ReadPosition
+    /// The log start offset of a follower.
+    var logStartOffset: Int64
+    /// Nil outside of a session.
+    var sent: SentPartition?
+
+    init(topicId: Uuid, topicName: String, _ given: FetchPosition) {
+        key = PartitionKey(topicId: topicId, topicName: topicName, partition: given.partition)
+        (position, logStartOffset) = (ReadPosition(given), given.logStartOffset)
+    }
+}
+
+/// What the last response in a session said about a partition.
+final class SentPartition {
+    /// -2 before the first response.
+    var highWatermark: Int64 = -2
+    var startOffset: Int64 = -2
+    var hadError = false
+    var hadRecords = false
+}
+
 final class FetchSession {
     let id: Int32
     let isFollower: Bool
@@ -40,8 +50,10 @@ final class FetchSession {
     /// The epoch that the next request must have.
     var epoch: Int32 = 1
     var lastUsed: Instant
-    var partitions: [PartitionKey: FetchSessionPartition] = [:]
-    private(set) var order: [PartitionKey] = []
+    /// In the order in which they are read.
+    private(set) var partitions: [RequestedPartition] = []
+    /// Where `partitions` has each.
+    private var indexes: [PartitionKey: Int] = [:]
 
     init(id: Int32, isFollower: Bool, usesTopicIds: Bool, now: Instant) {
         self.id = id
@@ -50,32 +62,42 @@ final class FetchSession {
         lastUsed = now
     }
 
-    func set(_ key: PartitionKey, _ requested: FetchSessionPartition) {
-        guard var known = partitions[key] else {
-            partitions[key] = requested
-            order.append(key)
-            return
+    /// Adds the partition, or takes its new position.
+    @discardableResult
+    func set(_ requested: RequestedPartition) -> SentPartition? {
+        // A hash costs more than all the rest.
+        guard let index = partitions.count == 1 && partitions[0].key == requested.key ? 0 : indexes[requested.key] else {
+            indexes[requested.key] = partitions.count
+            partitions.append(requested)
+            partitions[partitions.count - 1].sent = SentPartition()
+            return partitions[partitions.count - 1].sent
         }
-        (known.position, known.logStartOffset) = (requested.position, requested.logStartOffset)
-        partitions[key] = known
+        partitions[index].position = requested.position
+        partitions[index].logStartOffset = requested.logStartOffset
+        return partitions[index].sent
     }
 
     func forget(_ keys: [PartitionKey]) {
-        let count = partitions.count
-        for key in keys { partitions[key] = nil }
-        if partitions.count < count { order.removeAll { partitions[$0] == nil } }
+        for key in keys { indexes[key] = nil }
+        if indexes.count < partitions.count { reorder(partitions.filter { indexes[$0.key] != nil }) }
     }
 
     /// Moves the partitions that had records behind the others, so that the size limit starves none.
-    func rotate(_ served: Set<PartitionKey>) {
-        guard !served.isEmpty, served.count < order.count else { return }
-        order = order.filter { !served.contains($0) } + order.filter { served.contains($0) }
+    func rotate() {
+        func hadRecords(_ index: Int) -> Bool { partitions[index].sent?.hadRecords ?? false }
+        guard partitions.indices.drop(while: { !hadRecords($0) }).contains(where: { !hadRecords($0) }) else { return }
+        reorder((partitions.indices.filter { !hadRecords($0) } + partitions.indices.filter(hadRecords)).map { partitions[$0] })
+    }
+
+    private func reorder(_ ordered: [RequestedPartition]) {
+        partitions = ordered
+        for index in ordered.indices { indexes[ordered[index].key] = index }
     }
 }
 
 /// The partitions that one Fetch request reads, in order.
 struct RequestedPartitions {
-    var partitions: [(key: PartitionKey, state: FetchSessionPartition)]
+    var partitions: [RequestedPartition]
     /// Nil if the client has no session.
     var session: FetchSession?
     /// The response names all partitions, also those without news.
@@ -95,30 +117,30 @@ struct FetchSessions {
 
     init(max: Int) { self.max = max }
 
-    /// Returns the partitions that `request` reads; opens, continues or closes its session.
+    /// Returns the partitions that a request reads; opens, continues or closes its session.
     mutating func partitions(
-        of request: FetchRequest, version: Int16, isFollower: Bool, now: Instant, _ random: any RandomSource
+        _ terms: FetchTerms, named: [RequestedPartition], forgotten: [PartitionKey], version: Int16, now: Instant,
+        _ random: any RandomSource
     ) throws(FetchSessionError) -> RequestedPartitions {
         let usesTopicIds = version >= 13
-        let epoch = request.sessionEpoch
+        let epoch = terms.sessionEpoch
         if epoch == FetchSessionEpoch.initial || epoch == FetchSessionEpoch.final {
-            if request.sessionId != 0 { sessions[request.sessionId] = nil }
-            let opens = epoch == FetchSessionEpoch.initial && version >= 7
-            let session = opens ? open(isFollower: isFollower, usesTopicIds: usesTopicIds, now: now, random) : nil
-            let named = request.namedPartitions(usesTopicIds)
-            for (key, state) in named { session?.set(key, state) }
+            if terms.sessionId != 0 { sessions[terms.sessionId] = nil }
+            guard epoch == FetchSessionEpoch.initial, version >= 7,
+                let session = open(isFollower: terms.replicaId >= 0, usesTopicIds: usesTopicIds, now: now, random)
+            else { return RequestedPartitions(partitions: named, session: nil, isFull: true) }
+            var named = named
+            for index in named.indices { named[index].sent = session.set(named[index]) }
             return RequestedPartitions(partitions: named, session: session, isFull: true)
         }
-        guard let session = sessions[request.sessionId] else { throw FetchSessionError(code: .fetchSessionIdNotFound) }
+        guard let session = sessions[terms.sessionId] else { throw FetchSessionError(code: .fetchSessionIdNotFound) }
         guard session.epoch == epoch else { throw FetchSessionError(code: .invalidFetchSessionEpoch) }
         guard session.usesTopicIds == usesTopicIds else { throw FetchSessionError(code: .fetchSessionTopicIdError) }
         session.epoch = FetchSessionEpoch.next(epoch)
         session.lastUsed = now
-        for (key, state) in request.namedPartitions(usesTopicIds) { session.set(key, state) }
-        session.forget(request.forgottenPartitions(usesTopicIds))
-        return RequestedPartitions(
-            partitions: session.order.compactMap { key in session.partitions[key].map { (key, $0) } }, session: session,
-            isFull: false)
+        for index in named.indices { session.set(named[index]) }
+        session.forget(forgotten)
+        return RequestedPartitions(partitions: session.partitions, session: session, isFull: false)
     }
 
     mutating func close(_ id: Int32) { sessions[id] = nil }
@@ -145,34 +167,30 @@ struct FetchSessions {
     }
 }
 
-extension FetchRequest {
-    private static func key(_ usesTopicIds: Bool, _ id: Uuid, _ name: String, _ partition: Int32) -> PartitionKey {
-        usesTopicIds
-            ? PartitionKey(topicId: id, topicName: "", partition: partition)
-            : PartitionKey(topicId: .zero, topicName: name, partition: partition)
+extension ReadPosition {
+    init(_ given: FetchPosition) {
+        self.init()
+        (offset, bytesMax) = (Offset(given.fetchOffset), Int(max(0, given.partitionMaxBytes)))
+        (leaderEpoch, lastEpoch) = (LeaderEpoch(given.currentLeaderEpoch), LeaderEpoch(given.lastFetchedEpoch))
+        highWatermark = Offset(given.highWatermark)
     }
+}
 
-    fileprivate func namedPartitions(_ usesTopicIds: Bool) -> [(key: PartitionKey, state: FetchSessionPartition)] {
-        var named: [(key: PartitionKey, state: FetchSessionPartition)] = []
+extension FetchRequest {
+    var namedPartitions: [RequestedPartition] {
+        var named: [RequestedPartition] = []
         for topic in topics {
-            for partition in topic.partitions {
-                var state = FetchSessionPartition(
-                    topicId: topic.topicId, topicName: topic.topic, partition: partition.partition)
-                state.position.offset = Offset(partition.fetchOffset)
-                state.position.bytesMax = Int(max(0, partition.partitionMaxBytes))
-                state.position.leaderEpoch = LeaderEpoch(partition.currentLeaderEpoch)
-                state.position.lastEpoch = LeaderEpoch(partition.lastFetchedEpoch)
-                state.position.highWatermark = Offset(partition.highWatermark)
-                state.logStartOffset = partition.logStartOffset
-                named.append((FetchRequest.key(usesTopicIds, topic.topicId, topic.topic, partition.partition), state))
+            let partitions = topic.partitions.span
+            for index in partitions.indices {
+                named.append(RequestedPartition(topicId: topic.topicId, topicName: topic.topic, FetchPosition(partitions[index])))
             }
         }
         return named
     }
 
-    fileprivate func forgottenPartitions(_ usesTopicIds: Bool) -> [PartitionKey] {
+    var forgottenPartitions: [PartitionKey] {
         forgottenTopicsData.flatMap { topic in
-            topic.partitions.map { FetchRequest.key(usesTopicIds, topic.topicId, topic.topic, $0) }
+            topic.partitions.map { PartitionKey(topicId: topic.topicId, topicName: topic.topic, partition: $0) }
         }
     }
 }

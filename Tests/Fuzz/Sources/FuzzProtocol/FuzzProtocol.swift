@@ -48,6 +48,8 @@ private func fuzzHeader(_ bytes: [UInt8]) {
     var reader = ByteReader(ByteSlice(bytes))
     guard let header = try? RequestHeader(from: &reader), let key = header.apiKey else { return }
     _ = key.responseHeaderVersion(header.requestApiVersion)
+    _ = SingleFetchRequest(reader, version: header.requestApiVersion)?.topicName(in: reader)
+    _ = SingleProduceRequest(reader, version: header.requestApiVersion)?.records
     read(key.requestType, &reader, header.requestApiVersion)
 }
 

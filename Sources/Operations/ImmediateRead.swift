@@ -1,0 +1,37 @@
+// A read of one partition that needs no operation: a consumer asks for records that are in memory, and has nothing else to learn.
+
+package import Basics
+package import Bytes
+import Environment
+import Log
+import Metadata
+import Replication
+
+package struct ImmediateRead {
+    package let highWatermark: Offset
+    package let lastStable: Offset
+    package let logStart: Offset
+    package let region: FileRegion
+
+    /// Returns nil if a `ReadOperation` must do it: it waits, reads on the pool, and knows errors and aborted transactions.
+    package static func from(
+        _ source: PartitionReader.Source, limit: PartitionReader.Limit, bytesMax: Int, _ context: LoopContext
+    ) -> ImmediateRead? {
+        guard case .replica(let replica, let position) = source, limit != .logEnd else { return nil }
+        let (highWatermark, lastStable) = (replica.highWatermark, replica.lastStableOffset)
+        let end = limit == .lastStable ? lastStable : highWatermark
+        guard position.offset < end, replica.divergence(from: position) == nil else { return nil }
+        do {
+            let read = try replica.log.read(
+                from: position.offset, limit: end, countMax: min(position.bytesMax, bytesMax), wholeFirst: true, .memoryOnly,
+                scratch: context.headerScratch)
+            guard let region = read.region, region.count > 0 else { return nil }
+            if limit == .lastStable, try !replica.log.abortedTransactions(in: read, mayWait: false).isEmpty { return nil }
+            if let ahead = read.ahead { context.node.environment.pool.run { ahead.begin() } }
+            replica.traffic.fetched(region.count, hasFailed: false)
+            return ImmediateRead(highWatermark: highWatermark, lastStable: lastStable, logStart: read.startOffset, region: region)
+        } catch {
+            return nil
+        }
+    }
+}
