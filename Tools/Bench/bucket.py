@@ -1,11 +1,13 @@
 """Old records in SeaweedFS and MinIO, on the same cores: GIGABYTES pass through a disk that keeps 256 MiB, and are read again.
 And PARTITIONS that get a new leader at once are read from the bucket.
+
+A store and readers usually have machines of their own. So while producers are timed, these two have the last core, and the broker and
+the producer have the others.
 """
 import contextlib
 import json
 import os
 import pathlib
-import statistics
 import subprocess
 import sys
 import tempfile
@@ -15,7 +17,7 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 
 from broker import forget
 from delays import row
-from measuring import ROOT, ROUNDS, TOOLS, run_load
+from measuring import ROOT, ROUNDS, TOOLS, cell, run_load
 from queues import Node
 
 sys.path.append(str(ROOT / "Tests/Compatibility"))
@@ -26,6 +28,7 @@ PARTITIONS = int(os.environ.get("PARTITIONS", "10000"))
 KINDS = os.environ.get("STORES", " ".join(stores.PROGRAMS)).split()
 # Batches have 65 records of 1,000 bytes.
 BATCH = 65_000
+CORES = sorted(os.sched_getaffinity(0))
 
 
 @contextlib.contextmanager
@@ -36,6 +39,7 @@ def tiered(kind, *settings):
         node = Node(f"{folder}/data", *store.settings, *key, *settings)
         try:
             node.start()
+            node.store = store
             yield node
         finally:
             node.stop()
@@ -46,6 +50,19 @@ def load(node, kind, topic, *arguments):
     return run_load(kind, node.address.split(":")[1], topic, *arguments)
 
 
+@contextlib.contextmanager
+def pinned(process, cores):
+    """With all its threads, and those that they start."""
+    def pin(allowed):
+        subprocess.run(["taskset", "-apc", ",".join(map(str, allowed)), str(process)], check=True, stdout=subprocess.DEVNULL)
+
+    pin(cores)
+    try:
+        yield
+    finally:
+        pin(CORES)
+
+
 def beside_reader(node, topic):
     """The p99 of a producer in microseconds, while 1.2 GB of `topic` are read at 200 MB/s from disks that nothing is cached of."""
     node.stop()
@@ -53,9 +70,10 @@ def beside_reader(node, topic):
     node.start()
     load(node, "produce", "small", 1, 1, 65, 10, 100, 1000)
     words = [TOOLS / "load", "fetch", node.address.split(":")[1], topic, "1048576", "1200000000", "200000000"]
-    reader = subprocess.Popen(words, stdout=subprocess.PIPE)
-    paced = load(node, "produce", "small", 1, 1, 65, 10, 5000, 1000)
-    assert json.loads(reader.communicate()[0])["bytes"] >= 1.2e9
+    with pinned(node.store.process.pid, CORES[-1:]), pinned(node.process.pid, CORES[:-1]), pinned(os.getpid(), CORES[:-1]):
+        reader = subprocess.Popen(["taskset", "-c", str(CORES[-1]), *words], stdout=subprocess.PIPE)
+        paced = load(node, "produce", "small", 1, 1, 65, 10, 5000, 1000)
+        assert json.loads(reader.communicate()[0])["bytes"] >= 1.2e9
     return paced["p99"]
 
 
@@ -90,8 +108,8 @@ def through(kind):
             node.command("topic", "create", topic)
         load(node, "produce", "local", 4, 5, 65, 1000, 20_000, 0)
         pairs = [[beside_reader(node, topic) for topic in ("local", "old")] for _ in range(ROUNDS)]
-        local, old = (round(statistics.median(side)) for side in zip(*pairs, strict=True))
-        row(f"{kind}: produce beside a reader at 200 MB/s of the disk / of the bucket: p99 us", f"{local:,} / {old:,}")
+        local, old = (cell(side) for side in zip(*pairs, strict=True))
+        row(f"{kind}: produce beside a reader at 200 MB/s of the disk / of the bucket: p99 us", f"{local} / {old}")
 
 
 def many(kind):

@@ -7,6 +7,8 @@
 // With FILES a batch goes to the file FILE.N of its partition, without it there is FILE.0 alone; fetches are served from
 // that. The batches that are read back have the size of the first one, so that an offset is a position by arithmetic. One
 // thread, one epoll loop, no limits, no errors, no recovery: nothing that a broker is for.
+//
+// Built with -DWITH_TLS it speaks TLS, with the certificate and key in the file that FLOOR_KEY names.
 #define _GNU_SOURCE
 #include "CLinux.h"
 #include <arpa/inet.h>
@@ -22,7 +24,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#define ROOM (4 << 20)
+#define ROOM (16 << 20)
 #define SHARE (256 << 10)
 
 struct peer {
@@ -33,6 +35,7 @@ struct peer {
     char head[256];
     size_t head_size, head_sent;
     off_t body, body_end;
+    struct ssl_st *session;
 };
 
 struct log {
@@ -110,6 +113,13 @@ static void fetch(struct peer *peer, char *at, uint32_t correlation) {
     peer->head_size = to - peer->head;
 }
 
+#ifdef WITH_TLS
+#include "floor-tls.h"
+#else
+static void begin_session(struct peer *peer) {}
+
+static ssize_t receive_some(struct peer *peer) { return recv(peer->fd, peer->in + peer->have, ROOM - peer->have, 0); }
+
 // Sends what is left, a share at a time; false when the kernel takes no more.
 static int flush_peer(struct peer *peer) {
     while (peer->head_sent < peer->head_size) {
@@ -130,6 +140,7 @@ static int flush_peer(struct peer *peer) {
     peer->head_size = peer->head_sent = 0;
     return 1;
 }
+#endif
 
 static void drop(struct peer *peer) {
     close(peer->fd);
@@ -160,7 +171,7 @@ static void serve(struct peer *peer) {
 }
 
 static void receive(struct peer *peer) {
-    ssize_t n = recv(peer->fd, peer->in + peer->have, ROOM - peer->have, 0);
+    ssize_t n = receive_some(peer);
     if (n < 0 && errno == EAGAIN) return;
     if (n <= 0) return drop(peer);
     peer->have += n;
@@ -174,6 +185,7 @@ static void welcome(int listener) {
     struct peer *peer = calloc(1, sizeof *peer);
     peer->fd = fd;
     peer->in = malloc(ROOM);
+    begin_session(peer);
     watch(peer, EPOLL_CTL_ADD, EPOLLIN);
 }
 

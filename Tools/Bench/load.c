@@ -10,13 +10,17 @@
 //
 // With PARTITIONS the batches go to that many, one after the other.
 // RATE is in batches a second over all connections, RATE_BYTES in bytes a second; 0 is as fast as it goes.
-// Prints one line of JSON: requests, bytes, seconds, and latency percentiles in microseconds.
+// Prints one line of JSON: requests, bytes, seconds, refused batches, and latency percentiles in microseconds.
+//
+// With LOAD_KEYS in the environment records have keys. With LOAD_TLS=whole the connections have TLS, and no certificate is
+// checked; with LOAD_TLS=small each 1,000 bytes are a record of TLS with a tiny one before it, as librdkafka sends them.
 #define _GNU_SOURCE
 #include "CLinux.h"
 #include <arpa/inet.h>
 #include <endian.h>
 #include <errno.h>
 #include <netinet/tcp.h>
+#include <openssl/ssl.h>
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -44,12 +48,36 @@ static double seconds(void) {
     return time.tv_sec + time.tv_nsec / 1e9;
 }
 
+// The session of each socket, with TLS.
+static SSL *sessions[1024];
+static int has_small_records;
+
+static void secure(int fd, const char *kind) {
+    has_small_records = !strcmp(kind, "small");
+    if (fd >= 1024) die("too many connections for TLS");
+    sessions[fd] = SSL_new(SSL_CTX_new(TLS_client_method()));
+    SSL_set_fd(sessions[fd], fd);
+    if (SSL_connect(sessions[fd]) != 1) die("handshake");
+    // A read returns after a ticket, too.
+    SSL_clear_mode(sessions[fd], SSL_MODE_AUTO_RETRY);
+}
+
+static SSL *session(int fd) { return fd < 1024 ? sessions[fd] : NULL; }
+
+// May answer 0 with TLS.
+static size_t receive_some(int fd, char *to, size_t most) {
+    ssize_t n = session(fd) ? SSL_read(session(fd), to, most) : recv(fd, to, most, 0);
+    if (n <= 0 && !(session(fd) && SSL_get_error(session(fd), n) == SSL_ERROR_WANT_READ)) die("recv");
+    return n > 0 ? n : 0;
+}
+
 static int dial(int port) {
     int fd = socket(AF_INET, SOCK_STREAM, 0), on = 1;
     struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = htons(port)};
     address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
     if (connect(fd, (struct sockaddr *)&address, sizeof address)) die("connect");
     setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
+    if (getenv("LOAD_TLS")) secure(fd, getenv("LOAD_TLS"));
     return fd;
 }
 
@@ -68,7 +96,7 @@ static char *put_head(char *at, int key, int version, uint32_t correlation) {
     return put_name(put32(put16(put16(at, key), version), correlation), "load");
 }
 
-// A batch of `count` records whose values are `size` bytes.
+// A batch of `count` records whose values are `size` random bytes, which no store can compress.
 static size_t make_batch(char *batch, int count, int size) {
     struct timespec now;
     clock_gettime(CLOCK_REALTIME, &now);
@@ -76,12 +104,13 @@ static size_t make_batch(char *batch, int count, int size) {
     char *at = batch + 61;
     for (int i = 0; i < count; i++) {
         char body[64], *to = put8(put8(body, 0), 0);
-        to = put_varint(put_varint(to, 2 * i), 1);
+        to = put_varint(to, 2 * i);
+        to = getenv("LOAD_KEYS") ? put32(put_varint(to, 2 * 4), random()) : put_varint(to, 1);
         to = put_varint(to, 2 * size);
         at = put_varint(at, 2 * (to - body + size + 1));
         memcpy(at, body, to - body);
         at += to - body;
-        for (int k = 0; k < size; k++) *at++ = 'a' + (k * 7 + i) % 26;
+        for (int k = 0; k < size; k++) *at++ = random();
         at = put8(at, 0);
     }
     put32(put64(batch, 0), at - batch - 12);
@@ -94,7 +123,7 @@ static size_t make_batch(char *batch, int count, int size) {
 }
 
 static float *latencies;
-static size_t latency_count, latency_max;
+static size_t latency_count, latency_max, refused;
 
 static void note(double latency) {
     if (latency_count < latency_max) latencies[latency_count++] = latency * 1e6;
@@ -109,7 +138,7 @@ static void report(size_t requests, double bytes, double elapsed) {
     qsort(latencies, latency_count, sizeof *latencies, rising);
     double points[] = {50, 95, 99, 99.9, 100};
     const char *names[] = {"p50", "p95", "p99", "p999", "max"};
-    printf("{\"requests\": %zu, \"bytes\": %.0f, \"seconds\": %.6f", requests, bytes, elapsed);
+    printf("{\"requests\": %zu, \"bytes\": %.0f, \"seconds\": %.6f, \"refused\": %zu", requests, bytes, elapsed, refused);
     for (int i = 0; i < 5; i++) {
         size_t index = latency_count ? (latency_count - 1) * points[i] / 100 : 0;
         printf(", \"%s\": %.1f", names[i], latency_count ? latencies[index] : 0);
@@ -127,14 +156,14 @@ struct line {
 
 // Takes the answers that have come, in order.
 static size_t take_answers(struct line *line) {
-    ssize_t n = recv(line->fd, line->in + line->have, sizeof line->in - line->have, 0);
-    if (n <= 0) die("recv");
-    line->have += n;
+    line->have += receive_some(line->fd, line->in + line->have, sizeof line->in - line->have);
     size_t used = 0, taken = 0;
     double now = seconds();
     while (line->have - used >= 4 && line->have - used >= 4 + get32(line->in + used)) {
         char *frame = line->in + used;
         if (get32(frame + 4) != line->first) die("answers out of order");
+        // The error code stands behind the name of the topic and the number of the partition.
+        refused += get32(frame + 14 + (get32(frame + 12) >> 16) + 8) >> 16 != 0;
         note(now - line->meant[line->first++ % IN_FLIGHT_MAX]);
         used += 4 + get32(frame);
         taken++;
@@ -145,8 +174,9 @@ static size_t take_answers(struct line *line) {
 }
 
 static void send_all(int fd, const char *bytes, size_t size) {
-    while (size) {
-        ssize_t n = send(fd, bytes, size, MSG_NOSIGNAL);
+    for (int piece = 0; size; piece++) {
+        size_t most = !has_small_records ? size : piece % 2 ? 1000 : 9;
+        ssize_t n = session(fd) ? SSL_write(session(fd), bytes, most < size ? most : size) : send(fd, bytes, size, MSG_NOSIGNAL);
         if (n <= 0) die("send");
         bytes += n;
         size -= n;
@@ -185,7 +215,7 @@ static int produce(char **a) {
             sent++;
         }
         int full = sent == batches;
-        if (!full && rate <= 0) {
+        if (!full) {
             full = 1;
             for (int i = 0; i < lines; i++) full &= line[i].next - line[i].first >= (uint32_t)in_flight;
         }
@@ -205,9 +235,7 @@ static void receive_all(int fd, size_t size, char *kept, size_t keep) {
     for (size_t have = 0; have < size;) {
         char *to = have < keep ? kept + have : sink;
         size_t most = have < keep ? keep - have : sizeof sink;
-        ssize_t n = recv(fd, to, most < size - have ? most : size - have, 0);
-        if (n <= 0) die("recv");
-        have += n;
+        have += receive_some(fd, to, most < size - have ? most : size - have);
     }
 }
 
@@ -267,7 +295,7 @@ static int end_to_end(char **a) {
         }
         struct timespec time = {.tv_nsec = wait < 0.5 && sent < count ? wait * 1e9 : 5e8};
         if (ppoll(polls, 2, &time, NULL) <= 0) continue;
-        if (polls[0].revents && recv(writer, sink, sizeof sink, 0) <= 0) die("recv");
+        if (polls[0].revents) receive_some(writer, sink, sizeof sink);
         if (!polls[1].revents) continue;
         int64_t next = take_fetched(reader, a[1], seen);
         double now = seconds();

@@ -173,19 +173,17 @@ def scrapes():
     node.remove()
 
 
-def large_records():
-    """The broker's CPU for the same bytes in records of 1 MB and of 10 MB."""
-    node = Node()
-    node.start()
-    node.create("t", 1, "max.message.bytes=20000000")
-    costs = []
-    for size in (1_000_000, 10_000_000):
-        node.load("t", 1, 1, 1, size, 20_000_000 // size, 0)
-        done = node.load("t", 1, 1, 1, size, 1_000_000_000 // size, 0)
-        costs.append(done["cpu"] / done["bytes"] * 1e9)
-    for size, cost in zip((1, 10), costs):
-        row(f"records of {size} MB: CPU s/GB", cost)
-    node.remove()
+def large_records(kind):
+    """CPU for the same bytes in records of 1 MB and of 10 MB."""
+    costs = {}
+    for size in (1, 10):
+        server = bench.Server(kind, 1, 700 << 20, settings=["message.max.bytes=20000000"])
+        server.load("produce", 1, 1, 1, size * 1_000_000, 20 // size, 0)
+        done = server.load("produce", 1, 1, 1, size * 1_000_000, 600 // size, 0)
+        server.end()
+        assert done["refused"] == 0
+        costs[f"records of {size} MB: CPU s/GB"] = done["cpu"] / done["bytes"] * 1e9
+    return costs
 
 
 def spread(partitions):
@@ -272,4 +270,4 @@ def recovery():
 
 
 PARTS = {"partitions": many_partitions, "growth": growth, "scrapes": scrapes, "round-robin": round_robin, "fsync": group_commit,
-         "large-records": large_records, "recovery": recovery}
+         "large-records": lambda: bench.rounds(large_records, bench.sides()), "recovery": recovery}

@@ -19,6 +19,9 @@ TOOLS = ROOT / ".build/bench"
 BINARY = pathlib.Path(os.environ.get("MARTLET_BINARY", ROOT / ".build/release/martlet"))
 # Another build of the program, which is measured beside it.
 OTHER = os.environ.get("OTHER")
+# The address of a broker of any make that runs on this machine; the column "other" is its then.
+PEER = os.environ.get("PEER")
+HAS_OTHER = bool(OTHER or PEER)
 ROUNDS = int(os.environ.get("ROUNDS", "5"))
 # No further round begins if it would end after so many seconds.
 PART_SECONDS = 270
@@ -28,10 +31,12 @@ TICK = os.sysconf("SC_CLK_TCK")
 
 def build():
     TOOLS.mkdir(parents=True, exist_ok=True)
-    for name in ["floor", "floor-heartbeats", "load"]:
+    tls = ["-lssl", "-lcrypto"]
+    for name, source, flags in [("floor", "floor", []), ("floor-tls", "floor", ["-DWITH_TLS", *tls]),
+                                ("floor-heartbeats", "floor-heartbeats", []), ("load", "load", tls)]:
         subprocess.run(["gcc", "-O2", "-Wall", "-msse4.2" if platform.machine() == "x86_64" else "-march=armv8-a+crc",
-                        "-I", ROOT / "Sources/CLinux/include", "-o", TOOLS / name, ROOT / f"Tools/Bench/{name}.c",
-                        ROOT / "Sources/CLinux/crc32c.c", ROOT / "Sources/CLinux/transfers.c", "-lpthread"], check=True)
+                        "-I", ROOT / "Sources/CLinux/include", "-o", TOOLS / name, ROOT / f"Tools/Bench/{source}.c",
+                        ROOT / "Sources/CLinux/crc32c.c", ROOT / "Sources/CLinux/transfers.c", "-lpthread", *flags], check=True)
     if "MARTLET_BINARY" not in os.environ:
         subprocess.run(["make", "build"], cwd=ROOT, check=True, stdout=subprocess.DEVNULL)
 
@@ -70,10 +75,10 @@ def resident(process):
     return found["VmRSS"] / 1024, found["RssAnon"] / 1024
 
 
-def run_load(kind, port, topic, *arguments):
-    """What the load program says of its run."""
+def run_load(kind, port, topic, *arguments, **variables):
+    """What the load program says of its run. `variables` are added to its environment."""
     words = [TOOLS / "load", kind, str(port), topic, *map(str, arguments)]
-    return json.loads(subprocess.run(words, capture_output=True, check=True, timeout=600).stdout)
+    return json.loads(subprocess.run(words, stdout=subprocess.PIPE, check=True, timeout=600, env=os.environ | variables).stdout)
 
 
 def sides():
@@ -84,20 +89,21 @@ def sides():
 class Server:
     """A floor program, or a broker with a topic, on a folder of its own."""
 
-    def __init__(self, kind, records=1, size=1 << 28):
-        """`size` says how many bytes this turn will write."""
+    def __init__(self, kind, records=1, size=1 << 28, key=None, settings=()):
+        """`size` says how many bytes this turn will write. With the file `key`, which has a certificate, too, it speaks TLS."""
         settle(size)
         self.folder = pathlib.Path(tempfile.mkdtemp(prefix="martlet-bench-"))
         self.port = free_port()
         program = OTHER if kind == "other" else BINARY
         if kind == "floor":
-            command = [TOOLS / "floor", str(self.port), self.folder / "log", str(records)]
+            command = [TOOLS / ("floor-tls" if key else "floor"), str(self.port), self.folder / "log", str(records)]
         elif kind == "floor-heartbeats":
             command = [TOOLS / kind, str(self.port)]
         else:
-            command = [program, "broker", "--set", f"listeners=PLAINTEXT://127.0.0.1:{self.port}",
-                       "--set", f"log.dirs={self.folder / 'data'}"]
-        self.process = subprocess.Popen(command, stderr=subprocess.DEVNULL)
+            settings = [f"listeners={'SSL' if key else 'PLAINTEXT'}://127.0.0.1:{self.port}", f"log.dirs={self.folder / 'data'}",
+                        *settings, *([f"ssl.keystore.location={key}"] if key else [])]
+            command = [program, "broker", *(word for setting in settings for word in ("--set", setting))]
+        self.process = subprocess.Popen(command, stderr=subprocess.DEVNULL, env=os.environ | {"FLOOR_KEY": str(key)})
         while True:
             try:
                 socket.create_connection(("127.0.0.1", self.port)).close()
@@ -105,8 +111,9 @@ class Server:
             except OSError:
                 time.sleep(0.001)
         if not kind.startswith("floor"):
+            secure = ["-X", "security.protocol=SSL", "-X", f"ssl.ca.location={key}"] if key else []
             subprocess.run([program, "topic", "create", "bench", "--partitions", "1", "--replication-factor", "1",
-                            "-b", f"127.0.0.1:{self.port}"], check=True, capture_output=True)
+                            "-b", f"127.0.0.1:{self.port}", *secure], check=True, capture_output=True)
 
     def cpu(self):
         return used(self.process.pid)
@@ -114,9 +121,9 @@ class Server:
     def memory(self):
         return resident(self.process.pid)
 
-    def load(self, *arguments):
+    def load(self, *arguments, **variables):
         before = self.cpu()
-        result = run_load(arguments[0], self.port, "bench", *arguments[1:])
+        result = run_load(arguments[0], self.port, "bench", *arguments[1:], **variables)
         return {**result, "cpu": self.cpu() - before}
 
     def end(self):
@@ -142,7 +149,8 @@ def head():
     """Prints the machine and the head of the table, which is the same for all parts."""
     model = next((line.split(":")[1].strip() for line in open("/proc/cpuinfo") if line.startswith("model name")), "")
     print(f"{os.cpu_count()} cores ({model}), Linux {platform.release()}; medians (lowest to highest) of up to {ROUNDS} rounds.\n")
-    columns = ["figure", "floor", *(["other"] if OTHER else []), "martlet", "to the floor", *(["to the other"] if OTHER else [])]
+    columns = ["figure", "floor", "other", "martlet", "to the floor", "to the other"]
+    columns = [name for name in columns if HAS_OTHER or "other" not in name]
     print(f"| {' | '.join(columns)} |\n| --- |{' ---: |' * (len(columns) - 1)}", flush=True)
 
 
@@ -165,6 +173,6 @@ def row(figure, martlet, floor=None, other=None):
         return f"{statistics.median(martlet) / statistics.median(side):.2f}" if side and statistics.median(side) else ""
 
     cells = [figure, cell(floor), cell(other), cell(martlet), ratio(floor), ratio(other)]
-    if not OTHER:
+    if not HAS_OTHER:
         cells = [cells[column] for column in (0, 1, 3, 4)]
     print(f"| {' | '.join(cells)} |", flush=True)

@@ -71,6 +71,12 @@ class Cluster:
     def cpu(self):
         return sum(used(node.process.pid) for node in self.nodes)
 
+    @staticmethod
+    def disk_bytes():
+        """What the machine has read from its disks and written to them."""
+        counts = dict(line.split() for line in pathlib.Path("/proc/vmstat").read_text().splitlines())
+        return (int(counts["pgpgin"]) + int(counts["pgpgout"])) * 1024
+
     def load(self, topic, *arguments):
         before = self.cpu()
         leader = self.nodes[self.replicas(topic)[0] - 1]
@@ -130,14 +136,15 @@ def catch_up(kind):
     size = cluster.load("t", 4, 5, RECORDS, 1000, CATCH_UP_BATCHES, 0)["bytes"]
     leader = cluster.replicas("t")[0]
     to = f"{leader},{leader % 3 + 1}"
-    before, began = cluster.cpu(), time.monotonic()
+    before, disk, began = cluster.cpu(), cluster.disk_bytes(), time.monotonic()
     martlet("cluster", "reassign", "--assign", f"t:0={to}", "--execute", "-b", cluster.address)
     seconds = time.monotonic() - began
-    cost = cluster.cpu() - before
+    cost, disk = cluster.cpu() - before, cluster.disk_bytes() - disk
     assert len(cluster.replicas("t")) == 2
     cluster.end()
     return {f"a fresh follower of {size / 1e9:.1f} GB catches up, until it is in sync: MB/s": size / seconds / 1e6,
-            "the same: CPU s/GB of all brokers": cost / size * 1e9}
+            "the same: CPU s/GB of all brokers": cost / size * 1e9,
+            "the same: MB/s that the disk reads and writes": disk / seconds / 1e6}
 
 
 PARTS = {

@@ -1,0 +1,145 @@
+"""Martlet in turns with any other broker of the protocol that runs on this machine, with librdkafka as the load and acks=all.
+
+    PEER=127.0.0.1:9092 PEER_PID=1234 make bench PART=peer
+
+The other broker gets topics whose names begin with martlet-bench-, with one replica, and they are deleted afterwards. A first round does
+not count, since a JVM needs it to compile.
+"""
+import os
+import random
+import statistics
+import sys
+import threading
+import time
+import uuid
+
+from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient, NewTopic
+
+from measuring import PEER, Server, resident, rounds, settle, used
+
+MEGABYTES = int(os.environ.get("MEGABYTES", "1000"))
+KEYED, SINGLES_RATE, SINGLES_SECONDS = 2000 * MEGABYTES, 2000, 10
+
+
+class Side:
+    def __init__(self, address, process):
+        self.settings, self.process = {"bootstrap.servers": address, "log_level": 3}, process
+        self.admin = AdminClient(self.settings)
+        self.topics = []
+
+    def create(self, partitions):
+        name = f"martlet-bench-{uuid.uuid4().hex[:12]}"
+        self.admin.create_topics([NewTopic(name, partitions, 1)], request_timeout=30)[name].result()
+        self.topics.append(name)
+        return name
+
+    def delete(self):
+        for done in self.admin.delete_topics(self.topics).values() if self.topics else []:
+            done.result()
+        self.topics = []
+
+    def consumer(self, topic):
+        consumer = Consumer(self.settings | {"group.id": topic, "enable.auto.commit": False, "fetch.queue.backoff.ms": 1})
+        consumer.assign([TopicPartition(topic, 0, 0)])
+        return consumer
+
+    def produce(self, topic, records, **settings):
+        failures = []
+        producer = Producer(self.settings | {"acks": "all", "delivery.report.only.error": True,
+                                             "queue.buffering.max.messages": 200_000,
+                                             "on_delivery": lambda error, _: failures.append(error)}
+                            | {name.replace("_", "."): value for name, value in settings.items()})
+        producer.list_topics(topic, timeout=30)
+        for key, value in records:
+            while len(producer) > 150_000:
+                producer.poll(0.005)
+            producer.produce(topic, value, key)
+        assert producer.flush(300) == 0 and not failures, failures[:1]
+
+    def measure(self, work):
+        """CPU seconds of the broker, and seconds."""
+        cpu, began = used(self.process), time.monotonic()
+        work()
+        return used(self.process) - cpu, time.monotonic() - began
+
+
+def read(consumer, count, each=None):
+    while count > 0:
+        messages = consumer.consume(1 if each else 10_000, 30 if each else 0.1)
+        assert messages or not each, "no record for 30 s"
+        for message in messages:
+            if message.error():
+                raise KafkaException(message.error())
+            if each:
+                each(message)
+        count -= len(messages)
+    consumer.close()
+
+
+def batches(side):
+    topic, value, count = side.create(1), os.urandom(1000), MEGABYTES * 1000
+    cpu, seconds = side.measure(lambda: side.produce(topic, ((None, value) for _ in range(count)), batch_size=65536, linger_ms=5))
+    os.sync()
+    reading, _ = side.measure(lambda: read(side.consumer(topic), count))
+    return {"batches of 64 KiB: CPU s/GB": cpu / MEGABYTES * 1000, "batches of 64 KiB: MB/s": MEGABYTES / seconds,
+            "reading them: CPU s/GB": reading / MEGABYTES * 1000}
+
+
+def keyed(side):
+    topic, values = side.create(100), [random.randbytes(100).hex().encode() for _ in range(1000)]
+    records = ((b"%d" % number, values[number % 1000]) for number in range(KEYED))
+    cpu, seconds = side.measure(lambda: side.produce(topic, records, compression_type="lz4", linger_ms=5))
+    name = f"{KEYED:,} records of 200 bytes with keys, 100 partitions, lz4"
+    return {f"{name}: CPU s": cpu, f"{name}: MB/s": KEYED * 200 / seconds / 1e6}
+
+
+def singles(side):
+    topic, count, delays = side.create(1), SINGLES_RATE * SINGLES_SECONDS, []
+
+    def paced():
+        began = time.monotonic()
+        for number in range(count):
+            time.sleep(max(0, began + number / SINGLES_RATE - time.monotonic()))
+            yield None, b"%-100r" % time.monotonic()
+
+    def note(message):
+        delays.append((time.monotonic() - float(message.value())) * 1000)
+
+    def work():
+        reader = threading.Thread(target=read, args=(side.consumer(topic), count, note))
+        reader.start()
+        side.produce(topic, paced(), linger_ms=0, socket_nagle_disable=True)
+        reader.join()
+
+    cpu, _ = side.measure(work)
+    assert len(delays) == count
+    # The first second has the clients' connecting.
+    points = statistics.quantiles(delays[SINGLES_RATE:], n=100)
+    return {f"{SINGLES_RATE:,} single records a second for {SINGLES_SECONDS} s, written and read: CPU s": cpu,
+            "from sending to reading: p50 ms": points[49], "from sending to reading: p99 ms": points[98]}
+
+
+def turn(side):
+    settle(MEGABYTES * 1_500_000)
+    try:
+        return batches(side) | keyed(side) | singles(side) | {"memory after it: MiB": resident(side.process)[0]}
+    finally:
+        side.delete()
+
+
+def compare():
+    process = os.environ.get("PEER_PID", "")
+    if not PEER or not process.isdigit() or not os.path.exists(f"/proc/{process}"):
+        sys.exit("the part peer needs a broker that runs on this machine: give its address in PEER, and its process id in PEER_PID")
+    server = Server("martlet")
+    try:
+        sides = {"other": Side(PEER, int(process)), "martlet": Side(f"127.0.0.1:{server.port}", server.process.pid)}
+        for side in sides.values():
+            turn(side)
+        rounds(lambda kind: turn(sides[kind]), list(sides))
+    finally:
+        server.end()
+
+
+PARTS = {"peer": compare}
