@@ -9,6 +9,7 @@ import struct
 import lz4.frame
 import snappy
 import zstandard
+from crc32c import crc32c
 
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 CODEC_BITS, BROKER_TIME, TRANSACTIONAL, CONTROL, DELETE_HORIZON = 7, 8, 16, 32, 64
@@ -60,25 +61,6 @@ def base_of(name):
 
 
 # Bytes.
-
-def _crc32c_table():
-    table = []
-    for value in range(256):
-        for _ in range(8):
-            value = value >> 1 ^ (0x82F63B78 if value & 1 else 0)
-        table.append(value)
-    return table
-
-
-CRC32C_TABLE = _crc32c_table()
-
-
-def crc32c(data):
-    crc, table = 0xFFFFFFFF, CRC32C_TABLE
-    for byte in data:
-        crc = crc >> 8 ^ table[(crc ^ byte) & 0xFF]
-    return crc ^ 0xFFFFFFFF
-
 
 class Bytes:
     """Takes fields off the front of some bytes."""

@@ -10,10 +10,10 @@ import pytest
 
 from conftest import BINARY, ROOT, go_on, pause, until
 from counted_broker import CountedBroker
-from data_files import crc32c
+from crc32c import crc32c
 
 # What one request may cost: instructions, system calls, bytes copied. Some 4 % above what it costs on a busy machine.
-BOUNDS = {"produce": (27_000, 5, 1_450), "fetch": (38_000, 6, 4_200), "heartbeat": (4_400, 2, 80)}
+BOUNDS = {"produce": (24_600, 5, 1_100), "fetch": (19_000, 6, 700), "heartbeat": (4_400, 2, 80)}
 PARTS = 14
 ROUNDS = 25
 

@@ -12,7 +12,7 @@ import pytest
 
 from conftest import BINARY, Broker, until
 from counted_broker import CountedThreads
-from data_files import crc32c
+from crc32c import crc32c
 from share_groups import share_consumer
 from test_cost import Peer, array, data, text
 from wide_requests import WideRequest, schemas, variable

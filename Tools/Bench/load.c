@@ -56,7 +56,10 @@ static void secure(int fd, const char *kind) {
     has_small_records = !strcmp(kind, "small");
     if (fd >= 1024) die("too many connections for TLS");
     sessions[fd] = SSL_new(SSL_CTX_new(TLS_client_method()));
-    SSL_set_fd(sessions[fd], fd);
+    // A request leaves at once. With a call for each small record, a server would mostly be measured as it wakes.
+    BIO *gathered = BIO_new(BIO_f_buffer());
+    BIO_set_write_buffer_size(gathered, 128 << 10);
+    SSL_set_bio(sessions[fd], BIO_new_socket(fd, 0), BIO_push(gathered, BIO_new_socket(fd, 0)));
     if (SSL_connect(sessions[fd]) != 1) die("handshake");
     // A read returns after a ticket, too.
     SSL_clear_mode(sessions[fd], SSL_MODE_AUTO_RETRY);
@@ -181,6 +184,7 @@ static void send_all(int fd, const char *bytes, size_t size) {
         bytes += n;
         size -= n;
     }
+    if (session(fd) && BIO_flush(SSL_get_wbio(session(fd))) <= 0) die("send");
 }
 
 static int produce(char **a) {
