@@ -1,8 +1,8 @@
 """Old records in SeaweedFS and MinIO, on the same cores: GIGABYTES pass through a disk that keeps 256 MiB, and are read again.
 And PARTITIONS that get a new leader at once are read from the bucket.
 
-A store and readers usually have machines of their own. So while producers are timed, these two have the last core, and the broker and
-the producer have the others.
+A store and readers usually have machines of their own. So while producers are timed, these two have the last core, and the broker
+and the producer have the others.
 """
 import contextlib
 import json

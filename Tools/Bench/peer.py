@@ -2,8 +2,8 @@
 
     PEER=127.0.0.1:9092 PEER_PID=1234 make bench PART=peer
 
-The other broker gets topics whose names begin with martlet-bench-, with one replica, and they are deleted afterwards. A first round does
-not count, since a JVM needs it to compile.
+The other broker gets topics whose names begin with martlet-bench-, with one replica, and they are deleted afterwards. A first
+round does not count, since a JVM needs it to compile.
 """
 import os
 import random
@@ -25,7 +25,7 @@ KEYED, SINGLES_RATE, SINGLES_SECONDS = 2000 * MEGABYTES, 2000, 10
 class Side:
     def __init__(self, address, process):
         self.settings, self.process = {"bootstrap.servers": address, "log_level": 3}, process
-        self.admin = AdminClient(self.settings)
+        self.admin = AdminClient(self.settings | {"log_level": 0})
         self.topics = []
 
     def create(self, partitions):

@@ -1,6 +1,6 @@
-"""One broker for MINUTES: does it get slower? 50 producers write records with keys to 16 partitions, of which retention keeps 64 MiB
-each. In each minute they send at a fixed rate for 45 s, while a reader drains a backlog of 2 GB from the disk, and then a fixed number of
-batches as fast as they can.
+"""One broker for MINUTES: does it get slower? 50 producers write records with keys to 16 partitions, of which retention keeps
+64 MiB each. In each minute they send at a fixed rate for 45 s, while a reader drains a backlog of 2 GB from the disk, and then a
+fixed number of batches as fast as they can.
 """
 import concurrent.futures
 import os
