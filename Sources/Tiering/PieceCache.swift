@@ -17,8 +17,8 @@ import Synchronization
 final class PieceCache {
     private static let keptTime = Duration.seconds(10)
     private static let lifetime = Duration.seconds(300)
-    /// Pieces of one replica that stay though their last reader has reached their end, for readers a little behind it.
-    private static let passedMax = 8
+    /// Pieces of one replica whose last reader has reached their end may fill one in so many parts of the cache, for readers behind it.
+    private static let passedParts = 8
     private static let factsBytesMax = 16 << 20
     /// Held while the file of a new piece has its name.
     private static let naming = Mutex(())
@@ -77,8 +77,11 @@ final class PieceCache {
     private func removePassed(of owner: RemoteLog) {
         var passed = owner.state.withLock { $0.pieces.filter { $0.piece.isPassed.load(ordering: .relaxed) } }
         passed.sort { $0.lastUse.load(ordering: .relaxed) > $1.lastUse.load(ordering: .relaxed) }
-        for old in passed.dropFirst(PieceCache.passedMax) {
-            if let index = pieces.firstIndex(where: { $0.cached === old }) { remove(index) }
+        var room = service.context.replicas.dynamicInt("martlet.remote.cache.bytes") / PieceCache.passedParts
+        // The last one stays in any case: it shows that its reader reads in order.
+        for old in passed.dropFirst() {
+            room -= old.piece.byteCount
+            if room < 0, let index = pieces.firstIndex(where: { $0.cached === old }) { remove(index) }
         }
     }
 

@@ -309,13 +309,14 @@ def commit(consumer, position):
         return None
 
 
-def test_a_reader_of_much_leaves_few_pieces_in_the_cache(node):
+def test_a_reader_of_much_leaves_few_pieces_in_the_cache(make_tiered, store):
+    node = make_tiered(store, "martlet.remote.cache.bytes=800000")
     create(node, "t")
     send(node, "t", range(3000))
     leave_disk(node, "t")
     assert read(node, "t") == list(range(3000))
-    # Of 630 kB in pieces of at most 10: eight that are read, and those that were on their way with the last one.
-    assert 0 < metric(node, "martlet_bucket_cache_bytes") < 200_000
+    # Of 630 kB: an eighth of the cache, and the pieces that were on their way with the last one.
+    assert 0 < metric(node, "martlet_bucket_cache_bytes") < 250_000
 
 
 def test_a_fetch_of_many_partitions_in_the_bucket_holds_back_no_records_of_the_disk(make_tiered, store):
