@@ -17,7 +17,7 @@ def load(tmp_path):
     """The load program of the bench."""
     path = tmp_path / "load"
     subprocess.run(["gcc", "-O2", "-msse4.2", "-I", ROOT / "Sources/CLinux/include", "-o", path,
-                    ROOT / "Tools/Bench/load.c", ROOT / "Sources/CLinux/crc32c.c", "-lpthread"], check=True)
+                    ROOT / "Tools/Bench/load.c", ROOT / "Sources/CLinux/crc32c.c", "-lpthread", "-lssl", "-lcrypto"], check=True)
     return path
 
 
