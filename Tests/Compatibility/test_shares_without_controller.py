@@ -14,12 +14,13 @@ PARTITIONS = 150
 @pytest.fixture
 def nodes(make_node):
     port = free_port()
-    voters = {"controller_quorum_voters": f"1@127.0.0.1:{port}"}
-    controller = make_node(port, process_roles="controller", listeners=f"CONTROLLER://127.0.0.1:{port}", **voters)
+    # A broker that a busy machine has got fenced would stay so without the controller.
+    common = {"controller_quorum_voters": f"1@127.0.0.1:{port}", "broker_session_timeout_ms": 9000}
+    controller = make_node(port, process_roles="controller", listeners=f"CONTROLLER://127.0.0.1:{port}", **common)
     broker = make_node(martlet_admin_listener="http://127.0.0.1:0", offsets_topic_num_partitions=1,
                        offsets_topic_replication_factor=1,
                        share_coordinator_state_topic_num_partitions=1, share_coordinator_state_topic_replication_factor=1,
-                       share_coordinator_state_topic_min_isr=1, **voters, **dict(setting.split("=") for setting in SETTINGS))
+                       share_coordinator_state_topic_min_isr=1, **common, **dict(setting.split("=") for setting in SETTINGS))
     controller.start()
     broker.start()
     until(lambda: live(broker.address))
