@@ -22,12 +22,14 @@ import WireProtocol
 
 extension Broker {
     /// Opens the log directories and listeners of a node. `completion` runs on loop 0 when the node serves clients, or when the
-    /// start has failed. Blocks while the logs are opened, so call it before the loops have other work. `onHalt` runs if the
-    /// node cannot continue later: end the process then, without `stop`.
+    /// start has failed. Blocks while the logs are opened, so call it before the loops have other work. `onOpen` runs on
+    /// loop 0 before the node listens, and perhaps before this function returns. `onHalt` runs if the node cannot continue later:
+    /// end the process then, without `stop`.
+    @discardableResult
     package static func start(
         _ environment: Environment, _ configuration: NodeConfiguration, logger: Logger,
         progress: RecoveryProgress = RecoveryProgress(), bucket: any Bucket = NoBucket(),
-        onHalt: @escaping @Sendable (StartFailure) -> Void,
+        onOpen: @escaping @Sendable (Broker) -> Void = { _ in }, onHalt: @escaping @Sendable (StartFailure) -> Void,
         completion: @escaping @Sendable (StartFailure?) -> Void
     ) throws(StartFailure) -> Broker {
         for warning in configuration.warnings { logger.warning("configuration", warning) }
@@ -54,6 +56,7 @@ extension Broker {
         broker.watchFolders()
         let starting = Handover(opened.metadata)
         server.makeShards(equip: AmqpServer.equip) {
+            onOpen(broker)
             broker.startMetadata(starting.take()) { failure in
                 completion(failure)
                 broker.finishStart()

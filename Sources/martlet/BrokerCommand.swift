@@ -56,15 +56,19 @@ enum BrokerCommand {
             admin = try AdminServer.start(node, real.environment, progress, logger: logger)
             let bucket: any Bucket =
                 node.hasBucket ? S3Bucket(node, variables: Process.variables, real.environment.clock, logger) : NoBucket()
-            let broker = try Broker.start(real.environment, node, logger: logger, progress: progress, bucket: bucket, onHalt: halt)
-            { failure in
+            // Before the first client gets a response: it may ask for metrics next, or send a signal.
+            let opened: @Sendable (Broker) -> Void = { [admin] broker in
+                admin.attach(broker)
+                end.brokerStarted(broker)
+            }
+            try Broker.start(
+                real.environment, node, logger: logger, progress: progress, bucket: bucket, onOpen: opened, onHalt: halt
+            ) { failure in
                 guard let failure else { return nodeServes(reports, logger) }
                 if case .stopped = failure { return }
                 logger.error("broker", "cannot start", [("reason", "\(failure)")])
                 Process.exit(1)
             }
-            admin.attach(broker)
-            end.brokerStarted(broker)
         } catch {
             Process.write("martlet broker: \(error)\(advice(on: error))\n", toError: true)
             Process.exit(1)
