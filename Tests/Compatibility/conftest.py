@@ -2,6 +2,7 @@
 import itertools
 import os
 import pathlib
+import re
 import signal
 import socket
 import subprocess
@@ -100,10 +101,22 @@ class Broker:
             assert self.process.poll() is None, self.log.read_text()
             try:
                 socket.create_connection(("127.0.0.1", self.port), timeout=1).close()
-                return self
             except OSError:
                 time.sleep(0.005)
+                continue
+            until(self.has_all_listeners, 30, "the broker has not opened all its listeners")
+            return self
         raise TimeoutError("the broker does not listen")
+
+    def has_all_listeners(self):
+        """It opens one after the other. A connection to find that out would count in its metrics and logs."""
+        named = [setting for setting in self.settings if setting.startswith("listeners=")]
+        wanted = [int(port) for port in re.findall(r":([1-9]\d*)(?:,|$)", named[-1])] if named else []
+        if len(wanted) < 2:
+            return True
+        rows = [line.split() for table in pathlib.Path("/proc/net").glob("tcp*") for line in table.read_text().splitlines()[1:]]
+        found = [int(row[1].rpartition(":")[2], 16) for row in rows if row[3] == "0A"]
+        return all(port in found for port in wanted)
 
     def stop(self):
         self.process.send_signal(signal.SIGTERM)

@@ -196,4 +196,6 @@ def test_python_changes_features(three, python):
     python.update_features({"eligible.leader.replicas.version": 1})
     eventually(lambda: level("eligible.leader.replicas.version"), 1)
     python.update_features({"eligible.leader.replicas.version": ("SAFE_DOWNGRADE", 0)}, validate_only=True)
+    # A node that knows this topic has all earlier changes.
+    make(three, "later")
     assert level("eligible.leader.replicas.version") == 1

@@ -130,8 +130,8 @@ def test_a_certificate_that_ends_soon_is_reported(make_secured, certificates, tm
     warning, = health()
     assert warning["kind"] == "old-certificate" and "expires in 7 days" in warning["text"]
     port = admin_port(broker)
-    status, _, text = ask(port, "/healthz/ready")
-    assert status == 200 and text.startswith(b"ready\n") and b"listener SSL expires in 7 days" in text
+    _, _, text = until(lambda: (response := ask(port, "/healthz/ready"))[0] == 200 and response)
+    assert text.startswith(b"ready\n") and b"listener SSL expires in 7 days" in text
     assert "expires in 7 days" in broker.log.read_text()
     with socket.create_connection(("127.0.0.1", int(broker.secure.split(":")[1]))) as plain:
         plain.sendall(b"no TLS at all, but something else\r\n")

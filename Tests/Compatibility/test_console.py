@@ -421,8 +421,11 @@ def test_a_search_shows_its_progress_and_ends_with_its_page(make_broker, browser
 
 def test_a_search_finds_by_key_header_time_and_partition(shop):
     def found(**query):
-        page = ask(port(shop), "/console/topic?" + urllib.parse.urlencode({"name": "orders", **query}))[2].decode()
-        return re.findall(r'<span class="data">(order \d+)</span>', page)
+        pages = [ask(port(shop), "/console/topic?" + urllib.parse.urlencode({"name": "orders", **query}))[2].decode()]
+        # A page searches for a short time, and a browser asks for the rest.
+        while more := re.search(r'data-goes-on data-next="([^"]+)"', pages[-1]):
+            pages.append(ask(port(shop), "/console/topic" + more[1].replace("&amp;", "&"))[2].decode())
+        return re.findall(r'<span class="data">(order \d+)</span>', "".join(pages))
 
     assert found(header="trace=00042") == ["order 42"] and found(text="order 999") == ["order 999"]
     of_customer = found(key="customer-3")

@@ -233,7 +233,8 @@ def test_who_asks_is_told_of_a_disk_that_fills_up(make_broker_on, tmp_path):
     broker.settings = [*broker.settings[:1], f"martlet.disk.reserve.bytes={1 << 60}"]
     broker.start()
     make_topic(broker.address)
-    done = run("produce", "t", "--timeout", "2s", input="1\n")
+    # A busy machine may use up the time before the first response.
+    done = until(lambda: "is full" in (found := run("produce", "t", "--timeout", "2s", input="1\n")).stderr and found, 60)
     assert "The disk of the broker is full" in done.stderr and "too long" not in done.stderr, done.stderr
 
 

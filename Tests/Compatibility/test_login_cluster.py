@@ -101,6 +101,9 @@ def test_clients_of_every_kind_log_in_at_nodes_that_log_in_at_each_other(cluster
     round_trips(cluster.address, by_token, confluent, kafka_python, aiokafka, martlet)
     token = json.loads(cluster.run("token", "create", "-o", "json"))
     delegated = Login("SCRAM-SHA-512", token["id"], token["secret"], trust=cluster.trust)
+    for port in cluster.ports.values():
+        words = [BINARY, "topic", "list", "-b", f"127.0.0.1:{port}", *flags(delegated.properties())]
+        until(lambda words=words: subprocess.run(words, capture_output=True).returncode == 0, 60, "a node lacks the token")
     martlet(cluster.address, "delegated", delegated)
     confluent(cluster.address, "delegated-2", delegated)
 

@@ -7,13 +7,13 @@ import urllib.parse
 import urllib.request
 
 import pytest
-from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 
 from admin_listener import admin_port, ask
 from conftest import ROOT, free_port, until
 from test_quorum import cluster, live, make_node  # noqa: F401
-from test_replication import addresses, make, produce
+from test_replication import addresses, make, passes, produce
 
 PROGRAMS = ROOT / ".venv/prometheus/usr/bin"
 MONITORING = ROOT / "Docs/monitoring"
@@ -111,7 +111,16 @@ def use(nodes):
     consumer = Consumer({"bootstrap.servers": addresses(nodes), "group.id": "readers", "enable.auto.commit": False})
     consumer.assign([TopicPartition("orders", 0, 0)])
     until(lambda: consumer.poll(1))
-    consumer.commit(offsets=[TopicPartition("orders", 0, 5)], asynchronous=False)
+
+    def commits():
+        """The first commit of a cluster may find its coordinator loading."""
+        try:
+            return consumer.commit(offsets=[TopicPartition("orders", 0, 5)], asynchronous=False)
+        except KafkaException as failure:
+            assert passes(failure.args[0]), failure
+            return None
+
+    until(commits, 60)
     consumer.close()
 
 

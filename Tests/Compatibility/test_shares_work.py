@@ -47,10 +47,10 @@ case $value in 1) exit 65;; 2) test $RECORD_DELIVERY_COUNT -gt 1;; 3) kill -9 $$
 
 
 def test_several_programs_run_at_once_and_their_locks_are_renewed(queue, tmp_path):
-    martlet(queue, "group", "set", "workers", "share.record.lock.duration.ms=1000")
+    martlet(queue, "group", "set", "workers", "share.record.lock.duration.ms=2000")
     produce(queue.address, "jobs", 4, per_batch=4)
     # Each waits for the others, for longer than a lock lasts.
-    program = f"""cd {tmp_path}; touch began-$RECORD_OFFSET; until [ $(ls | wc -l) -ge 4 ]; do sleep 0.05; done; sleep 3
+    program = f"""cd {tmp_path}; touch began-$RECORD_OFFSET; until [ $(ls began-* | wc -l) -ge 4 ]; do sleep 0.05; done; sleep 6
 echo $RECORD_OFFSET $RECORD_DELIVERY_COUNT"""
     worker = work(queue, "--exec", program, "--parallel", "4", "-n", "4")
     out, err = worker.communicate(timeout=120)

@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 
-from conftest import BINARY, Broker, free_port
+from conftest import BINARY, Broker, free_port, until
 
 
 def test_one_folder_by_two_paths_is_named(tmp_path):
@@ -28,6 +28,7 @@ def test_listeners_of_both_families_share_a_port(tmp_path, first, second):
         "listener.security.protocol.map=ONE:PLAINTEXT,TWO:PLAINTEXT", "inter.broker.listener.name=ONE"]
     broker.start()
     try:
+        until(lambda: "broker started" in broker.log.read_text())
         for host in ("127.0.0.1", "::1"):
             socket.create_connection((host, broker.port), timeout=5).close()
         broker.stop()
@@ -39,6 +40,8 @@ def test_listeners_of_both_families_share_a_port(tmp_path, first, second):
 @pytest.mark.parametrize("number", [
     signal.SIGILL, signal.SIGTRAP, signal.SIGSEGV, signal.SIGBUS, signal.SIGABRT, signal.SIGFPE])
 def test_a_signal_that_ends_the_broker_stands_in_the_log(broker, number):
+    # The last line of the start: other threads go on for a moment after the signal.
+    until(lambda: "Transitioning from RECOVERY to RUNNING" in broker.log.read_text())
     broker.process.send_signal(number)
     assert broker.process.wait(timeout=30) == -number
     last = broker.log.read_text().splitlines()[-1]

@@ -242,7 +242,8 @@ def test_a_short_login_may_be_renewed_after_half_its_life(make_guarded):
 
 def test_clients_that_stay_log_in_again(make_guarded, issuer):
     """For three lives of a login, nobody loses a connection in the middle of its work."""
-    guarded = make_guarded("connections.max.reauth.ms=2000")
+    # librdkafka logs in again when a tenth of the life is left.
+    guarded = make_guarded("connections.max.reauth.ms=6000")
     settings = {
         "bootstrap.servers": guarded.guarded, "security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN",
         "sasl.username": "alice", "sasl.password": "a"}
@@ -257,11 +258,11 @@ def test_clients_that_stay_log_in_again(make_guarded, issuer):
     count = 0
     accepted = 0
     try:
-        while time.monotonic() - began < 7:
+        while time.monotonic() - began < 19:
             producer.produce("own", b"%d" % count)
             assert producer.flush(30) == 0
+            assert int(consumer.stdout.readline()) == count
             count += 1
-        assert [int(consumer.stdout.readline()) for _ in range(count)] == list(range(count))
         accepted = guarded.metric("martlet_logins_total", "PLAIN", "accepted")
     finally:
         consumer.kill()
