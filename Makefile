@@ -6,8 +6,8 @@ SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
 .DEFAULT_GOAL := help
 export PATH := $(CURDIR)/.venv/bin:$(PATH)
-# Package.swift then leaves the protocol generator unoptimized.
-export PLAIN_GENERATOR := 1
+# Package.swift then does not optimize the protocol generator and the code of tests.
+export UNOPTIMIZED_TOOLS := 1
 # `martlet --version` names it.
 export REVISION := $(shell git describe --always --dirty 2>/dev/null)
 

@@ -103,10 +103,10 @@ func debianLibraries(_ names: [String]) -> [LinkerSetting] {
     return names.map { .linkedLibrary(isShared ? $0 : ":lib\($0).a") }
 }
 
-/// The generator runs for a second in a clean build, and the module that waits for it is the slowest: the Makefile has it built
-/// without optimization. Elsewhere the flag is left out, since a package with unsafe flags cannot be a dependency.
-let generator: [SwiftSetting] =
-    Context.environment["PLAIN_GENERATOR"] == nil ? settings : settings + [.unsafeFlags(["-Onone"])]
+/// For the protocol generator and the code of tests, which take longer to optimize than to run. Only the Makefile asks for it, since a
+/// package with unsafe flags cannot be a dependency.
+let unoptimized: [SwiftSetting] =
+    Context.environment["UNOPTIMIZED_TOOLS"] == nil ? settings : settings + [.unsafeFlags(["-Onone"])]
 
 // The targets are made by functions with plain types, in several lists: one long literal takes the compiler a quarter of a minute.
 
@@ -144,7 +144,7 @@ func support(_ name: String, _ imports: [String], path: String, exclude: [String
 
 /// `program`: the tests start it.
 func tests(_ name: String, _ imports: [String], program: String? = nil, exclude: [String] = []) -> Target {
-    let target = Target.testTarget(name: name, dependencies: dependencies(imports), exclude: exclude, swiftSettings: settings)
+    let target = Target.testTarget(name: name, dependencies: dependencies(imports), exclude: exclude, swiftSettings: unoptimized)
     if let program { target.dependencies.append(.target(name: program)) }
     return target
 }
@@ -171,9 +171,9 @@ let modulesInC: [Target] = [
 ]
 
 let tools: [Target] = [
-    Target.target(name: "ProtocolSchema", path: "Tools/ProtocolSchema", swiftSettings: generator),
+    Target.target(name: "ProtocolSchema", path: "Tools/ProtocolSchema", swiftSettings: unoptimized),
     Target.executableTarget(
-        name: "ProtocolGenerator", dependencies: ["ProtocolSchema"], path: "Tools/ProtocolGenerator", swiftSettings: generator),
+        name: "ProtocolGenerator", dependencies: ["ProtocolSchema"], path: "Tools/ProtocolGenerator", swiftSettings: unoptimized),
     Target.plugin(
         name: "GenerateProtocol", capability: .buildTool(), dependencies: ["ProtocolGenerator"], path: "Tools/GenerateProtocol"),
     program("ProduceConsume", ["MartletClient"], path: "Tools/Examples/ProduceConsume"),

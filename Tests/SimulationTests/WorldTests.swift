@@ -54,15 +54,15 @@ import Testing
         for seed in UInt64(1)...200 { Self.expectKept("raft", seed, QuorumHistory.run) }
     }
 
-    /// In parts, which run side by side: these take the longest.
+    /// In parts, which run side by side: these take the longest. `make check` has thousands of them.
     @Test(arguments: 0..<8)
-    func `two hundred worlds of whole clusters keep what was acknowledged, and come together again`(part: Int) {
-        for seed in 25 * part + 1...25 * part + 25 { Self.expectKept("cluster", UInt64(seed), ClusterWorld.run) }
+    func `eighty worlds of whole clusters keep what was acknowledged, and come together again`(part: Int) {
+        for seed in 10 * part + 1...10 * part + 10 { Self.expectKept("cluster", UInt64(seed), ClusterWorld.run) }
     }
 
     @Test(arguments: 0..<2)
-    func `forty worlds keep each transaction whole, and none open`(part: Int) {
-        for seed in 20 * part + 1...20 * part + 20 {
+    func `twenty worlds keep each transaction whole, and none open`(part: Int) {
+        for seed in 10 * part + 1...10 * part + 10 {
             Self.expectKept("transactions", UInt64(seed), ClusterWorld.runWithTransactions)
         }
     }
