@@ -184,7 +184,7 @@ final class AmqpSession: Session {
 
     /// Gives the host the commands that have arrived, and tells the connection of those that have begun to.
     private func pass(_ commands: [Command]) {
-        guard connection.state != .closed else { return }
+        guard !connection.isClosed else { return }
         let byteCount = commands.reduce(0) { $0 + $1.byteCount }
         // A message that is not read for now keeps no room from others.
         let expected = readsFrames && !isBlocked ? max(assembler.awaitedCount, frames.awaitedCount) : 0
@@ -220,7 +220,7 @@ final class AmqpSession: Session {
     }
 
     private func send(_ pieces: [Outgoing]) {
-        guard !pieces.isEmpty, connection.state != .closed else { return }
+        guard !pieces.isEmpty, !connection.isClosed else { return }
         connection.countSent(pieces.reduce(0) { $0 + $1.count }, at: loop.now)
         hasSent = true
         transport.send(pieces)
@@ -238,7 +238,7 @@ final class AmqpSession: Session {
 
     private func setTimer(_ delay: Duration?, _ action: @escaping (AmqpSession) -> Void = { _ in }) {
         if let timer { loop.cancel(timer) }
-        guard let delay, connection.state != .closed else { return timer = nil }
+        guard let delay, !connection.isClosed else { return timer = nil }
         timer = loop.schedule(at: loop.now + delay) { [weak self] in self.map(action) }
     }
 
@@ -247,7 +247,7 @@ final class AmqpSession: Session {
         hasSent = false
         setTimer(handshake.heartbeat > .zero ? handshake.heartbeat / 2 : nil) { session in
             // What the broker does not read is no silence of the client.
-            if session.connection.state == .reading { session.silentCount += 1 }
+            if session.connection.isReading { session.silentCount += 1 }
             guard session.silentCount <= 4 else { return session.connection.close("the AMQP client has sent no heartbeats") }
             if !session.hasSent, session.transport.unsentCount == 0 { session.send([.bytes(Frame.heartbeat)]) }
             session.scheduleHeartbeat()
@@ -266,7 +266,7 @@ final class AmqpSession: Session {
         guard readsFrames else { return }
         log("closed an AMQP connection", [("reason", handshake.loginProblem ?? error.text)])
         if handshake.takesErrors { send([.bytes(Frame.close(error, on: 0))]) }
-        guard handshake.takesErrors, awaitsResponse, connection.state != .closed else { return closeAfterSending() }
+        guard handshake.takesErrors, awaitsResponse, !connection.isClosed else { return closeAfterSending() }
         leaveHost(.closing)
         (isBlocked, assembler) = (false, CommandAssembler())
         connection.owner.release(exchange(&unhandledCount, with: 0))
@@ -274,7 +274,7 @@ final class AmqpSession: Session {
     }
 
     private func closeAfterSending() {
-        guard connection.state != .closed else { return }
+        guard !connection.isClosed else { return }
         leaveHost(.over)
         transport.closeAfterSending()
     }

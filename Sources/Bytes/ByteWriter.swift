@@ -27,8 +27,16 @@ package struct ByteWriter: ~Copyable {
     @inlinable package var count: Int { before + used }
 
     /// A writer whose first block has `capacity` bytes. It grows if more is written.
-    package init(capacity: Int) {
-        memory = Memory(capacity: max(capacity, 16))
+    package init(capacity: Int) { self.init(Memory(capacity: max(capacity, 16))) }
+
+    /// The same with `spare` for its block, if that is large enough and nothing refers to it any more. Else a new block becomes the spare.
+    package init(capacity: Int, reusing spare: inout Memory) {
+        if spare.capacity < capacity || !isKnownUniquelyReferenced(&spare) { spare = Memory(capacity: max(capacity, 16)) }
+        self.init(spare)
+    }
+
+    private init(_ memory: Memory) {
+        self.memory = memory
         unsafe start = unsafe memory.base
         self.capacity = memory.capacity
     }

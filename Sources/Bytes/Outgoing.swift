@@ -5,11 +5,12 @@
 package protocol FileSource: AnyObject, Sendable {}
 
 /// `count` bytes of a file from `position` on. `sendfile` sends them without a copy in this process.
+@frozen
 @usableFromInline
 package struct FileRegion: Sendable {
     package let source: any FileSource
     package let position: Int
-    package let count: Int
+    @usableFromInline package let count: Int
 
     package init(source: any FileSource, position: Int, count: Int) {
         precondition(position >= 0 && count >= 0, "a region lies inside its file")
@@ -20,15 +21,27 @@ package struct FileRegion: Sendable {
 }
 
 /// One piece of the data to send.
+@frozen
 @usableFromInline
 package enum Outgoing: Sendable {
     case bytes(ByteSlice)
     case file(FileRegion)
 
-    package var count: Int {
+    @inlinable package var count: Int {
         switch self {
         case .bytes(let slice): slice.count
         case .file(let region): region.count
         }
+    }
+}
+
+extension [Outgoing] {
+    /// The bytes of all pieces.
+    package var byteCount: Int {
+        // A span, since an iterator copies each element.
+        let pieces = span
+        var count = 0
+        for index in pieces.indices { count += pieces[index].count }
+        return count
     }
 }

@@ -36,7 +36,7 @@ package final class Connection {
     private static let arrivalTime = Duration.seconds(30)
     private static let slowestBytesPerSecond = 128 << 10
 
-    package enum State {
+    enum State {
         case reading
         /// Reads nothing until the session can go on, or until the loop has room.
         case paused
@@ -46,6 +46,11 @@ package final class Connection {
         case draining
         case closed
     }
+
+    package var isReading: Bool { state == .reading }
+    package var isMuted: Bool { state == .muted }
+    package var isDraining: Bool { state == .draining }
+    package var isClosed: Bool { state == .closed }
 
     /// A message whose first part has arrived.
     private enum Partial {
@@ -61,7 +66,7 @@ package final class Connection {
     /// Differs from those of all other connections since the start of the node, and rises within a loop.
     package let number: UInt64
     package let owner: LoopConnections
-    package private(set) var state = State.reading
+    private(set) var state = State.reading
     /// Nil before `start`, and after the end.
     private(set) var session: (any Session)?
     let openedAt: Instant

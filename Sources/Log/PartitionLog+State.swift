@@ -66,7 +66,11 @@ extension PartitionLog {
         /// `active.base <= end`.
         package var end: Offset
         /// Published bytes of the last segment.
-        package var activeSize: Int
+        package var activeSize: Int {
+            didSet { lastAppend = nil }
+        }
+        /// The first batch of the last append, if the last segment has it. Readers that keep up begin there, without a search.
+        var lastAppend: (offset: Offset, position: Int)?
         package var startOffset: Offset
         /// How often the log was truncated. Offsets and segments of an earlier count may have other records now.
         package var truncationCount = 0

@@ -193,6 +193,7 @@ package final class PartitionLog: Sendable {
             readers.learnEpochs(of: plan.entries[...])
             readers.published.end = plan.after.endOffset
             readers.published.activeSize = plan.after.segmentSize
+            if !plan.rolls, !plan.entries.isEmpty { readers.published.lastAppend = (plan.firstOffset, plan.firstPosition) }
         }
         let byteCount = plan.byteCount
         guard byteCount > 0 else { return }

@@ -1,7 +1,7 @@
 // Appends one record batch to each of some partitions: validates it, and queues it in the append lane. The operation is finished when all
 // partitions have a result, or when its timeout has passed.
 
-package import Basics
+import Basics
 package import Bytes
 import ClusterImage
 import Configuration
@@ -12,25 +12,6 @@ package import Records
 package import Replicas
 package import Replication
 import Synchronization
-
-/// What has become of one batch.
-package enum AppendOutcome {
-    /// The log has the batch, perhaps from an earlier request. `time` is the time of the append if the topic stores that.
-    case stored(at: Offset, time: Timestamp, logStart: Offset)
-    indirect case failed(AppendFailure)
-}
-
-package enum AppendFailure {
-    case partition(PartitionError)
-    case batch(InvalidBatchError, logStart: Offset)
-    case log(AppendError)
-    case timedOut
-    /// The waiting log has not taken the delayed records of the batch in time. If that `wasFirst` of an idempotent producer, the log would
-    /// take a later batch, and then never this one: so the connection stays paused, and must be closed.
-    case notDelayed(wasFirst: Bool)
-    /// A reason of the client's own protocol.
-    case refused(any Error)
-}
 
 /// Owner: the loop of the client's connection.
 package final class AppendOperation {
@@ -43,6 +24,10 @@ package final class AppendOperation {
         package fileprivate(set) var result: AppendOutcome?
         /// Its delayed records are on their way, which has a timeout of its own.
         fileprivate var isDelaying = false
+
+        package init(topic: TopicView?, partition: Int32, result: AppendOutcome? = nil) {
+            (self.topic, self.partition, self.result) = (topic, partition, result)
+        }
     }
 
     /// Finds out whether a batch of a transaction may be appended, and as what. Calls the closure once, at once or later.
@@ -85,30 +70,25 @@ package final class AppendOperation {
         parts.reserveCapacity(count)
     }
 
-    /// Validates the batch of the next partition, then queues it. The pool validates compressed batches that take long.
+    /// Validates the batch of the next partition, then queues it.
     package func append(_ bytes: ByteSlice?, to index: Int32, of topic: TopicView?) {
+        let checked = topic.map { CheckedBatch(bytes, for: index, of: $0, allowsZstd: allowsZstd, budget: &briefBudget, context) }
+        append(checked ?? .failed(.partition(.unknownTopic)), to: index, of: topic)
+    }
+
+    /// Goes on with the batch of the next partition. The pool validates compressed batches that take long.
+    package func append(_ checked: CheckedBatch, to index: Int32, of topic: TopicView?) {
         let part = parts.count
         parts.append(Part(topic: topic, partition: index))
-        guard let topic else { return fail(part, .partition(.unknownTopic)) }
-        guard !TopicName.isInternal(topic.name) else {
-            return fail(part, .partition(topic.image.partitions[index] == nil ? .unknownPartition : .internalTopic))
-        }
-        let replica: Partition
-        do throws(PartitionError) {
-            replica = try context.replica(index, of: topic)
-        } catch {
-            return fail(part, .partition(error))
-        }
-        let validator = ProduceBatchValidator(topic, replica.id, allowsZstd: allowsZstd, now: context.node.wallClock)
-        do throws(InvalidBatchError) {
-            if let batch = try validator.validateBriefly(bytes, budget: &briefBudget) { return append(batch, replica, part) }
-        } catch {
-            return fail(part, error, replica)
-        }
-        caller.runOnPoolInOrder({ Result { () throws(InvalidBatchError) in try validator.validate(bytes) } }) { result in
-            switch result {
-            case .success(let batch): self.append(batch, replica, part)
-            case .failure(let error): self.fail(part, error, replica)
+        switch checked {
+        case .valid(let batch, let replica): append(batch, replica, part)
+        case .failed(let failure): fail(part, failure)
+        case .long(let bytes, let validator, let replica):
+            caller.runOnPoolInOrder({ Result { () throws(InvalidBatchError) in try validator.validate(bytes) } }) { result in
+                switch result {
+                case .success(let batch): self.append(batch, replica, part)
+                case .failure(let error): self.fail(part, error, replica)
+                }
             }
         }
     }
@@ -117,7 +97,7 @@ package final class AppendOperation {
     package func append(due bytes: ByteSlice, to replica: Partition, of topic: TopicView) {
         let part = parts.count
         parts.append(Part(topic: topic, partition: replica.id.partition))
-        var validator = ProduceBatchValidator(topic, replica.id, allowsZstd: true, now: context.node.wallClock)
+        var validator = ProduceBatchValidator(topic, partition: replica.id.partition, allowsZstd: true, now: context.node.wallClock)
         validator.hasWaited = true
         caller.runOnPool({ [validator] in Result { () throws(InvalidBatchError) in try validator.validate(bytes) } }) { result in
             switch result {
@@ -163,7 +143,7 @@ package final class AppendOperation {
         if batch.hasTtl, !replica.hasSeenTtl.exchange(true, ordering: .relaxed) { context.onQueueChange(replica.topicId) }
         let loop = context.loop
         let operation = Confined(self, to: loop)
-        let appendTime = batch.header.isLogAppendTime ? batch.header.maxTimestamp : Timestamp.none
+        let appendTime = batch.appendTime
         replica.append(
             AppendRequest(batch, acks: acks, from: origin) { progress in
                 if loop.isInside { return operation.value.handleProgress(progress, part, appendTime) }
@@ -248,25 +228,18 @@ package final class AppendOperation {
     private func handleProgress(_ progress: AppendProgress, _ part: Int, _ appendTime: Timestamp) {
         switch progress {
         case .parked: startWaiting()
-        case .done(.appended(let base, let start)): complete(part, .stored(at: base, time: appendTime, logStart: start))
-        case .done(.duplicate(let base, let time, let start)): complete(part, .stored(at: base, time: time, logStart: start))
-        case .done(.rejected(let error)): fail(part, .log(error))
+        case .done(let result): complete(part, AppendOutcome(result, appendTime: appendTime))
         }
     }
 
-    private func fail(_ part: Int, _ error: InvalidBatchError, _ replica: Partition) {
-        fail(part, .batch(error, logStart: error.namesStart ? replica.log.startOffset : .none))
-    }
+    private func fail(_ part: Int, _ error: InvalidBatchError, _ replica: Partition) { fail(part, AppendFailure(error, replica)) }
 
-    private func fail(_ part: Int, _ failure: AppendFailure) {
-        guard parts[part].result == nil else { return }
-        parts[part].topic?.replicas[parts[part].partition]?.traffic.failedAppend()
-        complete(part, .failed(failure))
-    }
+    private func fail(_ part: Int, _ failure: AppendFailure) { complete(part, .failed(failure)) }
 
     /// The first result of a part counts. The last part finishes the operation.
     private func complete(_ part: Int, _ result: AppendOutcome) {
         guard parts[part].result == nil else { return }
+        if case .failed = result { parts[part].topic?.replicas[parts[part].partition]?.traffic.failedAppend() }
         parts[part].result = result
         remaining -= 1
         guard remaining == 0 else { return }

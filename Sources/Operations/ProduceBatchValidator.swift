@@ -6,9 +6,12 @@
 
 package import Basics
 package import Bytes
+import ClusterImage
 import Configuration
+import Metadata
 package import Records
 package import Replicas
+package import Replication
 
 /// Why a batch is rejected.
 package struct InvalidBatchError: Error {
@@ -40,24 +43,61 @@ package struct InvalidBatchError: Error {
     package var namesStart = false
 }
 
+/// What the loop finds out at once about the batch for one partition.
+package enum CheckedBatch {
+    case valid(RecordBatch, Partition)
+    /// The pool must validate it, since that takes long.
+    indirect case long(ByteSlice?, ProduceBatchValidator, Partition)
+    indirect case failed(AppendFailure)
+
+    /// `budget` is what the request has left of `ProduceBatchValidator.briefBytesMax`.
+    package init(
+        _ bytes: ByteSlice?, for index: Int32, of topic: TopicView, allowsZstd: Bool, budget: inout Int, _ context: LoopContext
+    ) {
+        guard !TopicName.isInternal(topic.name) else {
+            self = .failed(.partition(topic.image.partitions[index] == nil ? .unknownPartition : .internalTopic))
+            return
+        }
+        let replica: Partition
+        do throws(PartitionError) {
+            replica = try context.replica(index, of: topic)
+        } catch {
+            self = .failed(.partition(error))
+            return
+        }
+        let validator = ProduceBatchValidator(topic, partition: index, allowsZstd: allowsZstd, now: context.node.wallClock)
+        do throws(InvalidBatchError) {
+            if let batch = try validator.validateBriefly(bytes, budget: &budget) {
+                self = .valid(batch, replica)
+            } else {
+                self = .long(bytes, validator, replica)
+            }
+        } catch {
+            self = .failed(AppendFailure(error, replica))
+        }
+    }
+}
+
 /// Validates batches for one partition. Any thread may call.
 package struct ProduceBatchValidator {
     /// Lower bound of `expansionLimit`.
     static let expansionMin = 128 << 20
 
     private let topic: TopicView
-    private let partition: TopicPartition
+    private let index: Int32
     private let allowsZstd: Bool
     private let now: Timestamp
     /// The records were taken when they were sent, and have waited since: no limit refuses them now.
     var hasWaited = false
 
-    package init(_ topic: TopicView, _ partition: TopicPartition, allowsZstd: Bool, now: Timestamp) {
+    package init(_ topic: TopicView, partition: Int32, allowsZstd: Bool, now: Timestamp) {
         self.topic = topic
-        self.partition = partition
+        index = partition
         self.allowsZstd = allowsZstd
         self.now = now
     }
+
+    private var partition: TopicPartition { TopicPartition(topic.name, index) }
 
     /// Bytes that a batch may have after decompression, since a few kilobytes can expand to gigabytes. Topics with large
     /// batches allow four times their size.

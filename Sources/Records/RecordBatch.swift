@@ -18,45 +18,47 @@
 //
 // The leader sets base offset and leader epoch after validation, since the checksum does not cover them.
 
-package import Basics
-package import Bytes
+public import Basics
+public import Bytes
 
 /// The header of a record batch.
+@frozen
+@usableFromInline
 package struct BatchHeader: Hashable, Sendable {
     /// The size of the header, and of the smallest batch.
-    package static let size = 61
+    @inlinable package static var size: Int { 61 }
     /// The size of base offset and length field, which the length does not include.
-    package static let logOverhead = 12
-    package static let currentMagic: Int8 = 2
+    @inlinable package static var logOverhead: Int { 12 }
+    @inlinable package static var currentMagic: Int8 { 2 }
     /// The length field of a batch without records: `size` without `logOverhead`.
     static let lengthWithoutRecords: Int32 = 49
     /// The greatest size of the records, since the length field has 32 bits.
     package static let payloadMax = Int(Int32.max - lengthWithoutRecords)
 
-    package var baseOffset: Offset
+    @usableFromInline package var baseOffset: Offset
     /// The size of the whole batch, from the base offset on.
-    package var byteCount: Int
-    package var leaderEpoch: LeaderEpoch
-    package var magic: Int8
-    package var crc: UInt32
-    package var attributes: Int16
-    package var lastOffsetDelta: Int32
-    package var baseTimestamp: Timestamp
-    package var maxTimestamp: Timestamp
-    package var producerId: Int64
-    package var producerEpoch: Int16
-    package var baseSequence: Int32
-    package var recordCount: Int32
+    @usableFromInline package var byteCount: Int
+    @usableFromInline package var leaderEpoch: LeaderEpoch
+    @usableFromInline package var magic: Int8
+    @usableFromInline package var crc: UInt32
+    @usableFromInline package var attributes: Int16
+    @usableFromInline package var lastOffsetDelta: Int32
+    @usableFromInline package var baseTimestamp: Timestamp
+    @usableFromInline package var maxTimestamp: Timestamp
+    @usableFromInline package var producerId: Int64
+    @usableFromInline package var producerEpoch: Int16
+    @usableFromInline package var baseSequence: Int32
+    @usableFromInline package var recordCount: Int32
 
-    package var lastOffset: Offset { baseOffset + Int64(lastOffsetDelta) }
-    package var nextOffset: Offset { baseOffset + Int64(lastOffsetDelta) + 1 }
+    @inlinable package var lastOffset: Offset { baseOffset + Int64(lastOffsetDelta) }
+    @inlinable package var nextOffset: Offset { baseOffset + Int64(lastOffsetDelta) + 1 }
     /// 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd; others are not defined.
-    package var compressionId: Int { Int(attributes & 7) }
-    package var isLogAppendTime: Bool { attributes & 8 != 0 }
-    package var isTransactional: Bool { attributes & 16 != 0 }
-    package var isControl: Bool { attributes & 32 != 0 }
-    package var hasDeleteHorizon: Bool { attributes & 64 != 0 }
-    package var hasProducerId: Bool { producerId >= 0 }
+    @inlinable package var compressionId: Int { Int(attributes & 7) }
+    @inlinable package var isLogAppendTime: Bool { attributes & 8 != 0 }
+    @inlinable package var isTransactional: Bool { attributes & 16 != 0 }
+    @inlinable package var isControl: Bool { attributes & 32 != 0 }
+    @inlinable package var hasDeleteHorizon: Bool { attributes & 64 != 0 }
+    @inlinable package var hasProducerId: Bool { producerId >= 0 }
 
     /// The sequence number of the last record; it wraps from the greatest Int32 to 0 (KIP-98).
     package var lastSequence: Int32 { BatchHeader.sequence(baseSequence, advancedBy: lastOffsetDelta) }
@@ -75,8 +77,13 @@ package struct BatchHeader: Hashable, Sendable {
     /// Reads the header at `position`; nil if `bytes` has fewer than `size` bytes from there on.
     package init?(_ bytes: ByteSlice, at position: Int = 0) {
         guard position >= 0, bytes.count - position >= BatchHeader.size else { return nil }
+        self.init(in: bytes.memory, at: bytes.offset + position)
+    }
+
+    @inlinable @inline(__always)
+    init(in memory: Memory, at position: Int) {
         // With a constant size the compiler drops the check of each load.
-        let head = ByteSlice(bytes.memory, offset: bytes.offset + position, count: BatchHeader.size)
+        let head = ByteSlice(memory, offset: position, count: BatchHeader.size)
         baseOffset = Offset(head.load(Int64.self, at: 0))
         byteCount = BatchHeader.logOverhead + Int(head.load(Int32.self, at: 8))
         leaderEpoch = LeaderEpoch(head.load(Int32.self, at: 12))
@@ -93,31 +100,35 @@ package struct BatchHeader: Hashable, Sendable {
     }
 
     /// Whether length, magic and offsets are possible. Does not check the content.
-    package var isPlausible: Bool {
+    @inlinable package var isPlausible: Bool {
         byteCount >= BatchHeader.size && magic == BatchHeader.currentMagic && hasPossibleOffsets
     }
 
     /// Whether all offsets of the batch, and the next one, are possible. The checksum does not cover the base offset.
-    package var hasPossibleOffsets: Bool {
-        baseOffset >= .zero && lastOffsetDelta >= 0 && baseOffset.rawValue < .max - Int64(Int32.max)
+    @inlinable package var hasPossibleOffsets: Bool {
+        baseOffset.rawValue >= 0 && lastOffsetDelta >= 0 && baseOffset.rawValue < .max - Int64(Int32.max)
     }
 }
 
-/// A complete batch: its header and its bytes.
+/// A complete batch. Copies share its bytes, and so see the offset and the times that an append writes into them.
+@frozen
+@usableFromInline
 package struct RecordBatch: Sendable {
-    package private(set) var header: BatchHeader
-    package let bytes: ByteSlice
+    /// `bytes.count == header.byteCount >= BatchHeader.size`.
+    @usableFromInline package let bytes: ByteSlice
     /// Whether a record has the header `martlet-ttl`. Only the validation of a produced batch sets it.
     package var hasTtl = false
     /// Whether one has a header of `RecordDelay`; likewise.
     package var hasDelay = false
+
+    /// Read in place, so that a batch fits into registers. The compiler loads only the fields that are used.
+    @inlinable @inline(__always) package var header: BatchHeader { BatchHeader(in: bytes.memory, at: bytes.offset) }
 
     /// The batch at the start of `bytes`; nil if it is incomplete or its length is impossible.
     package init?(_ bytes: ByteSlice) {
         guard let header = BatchHeader(bytes), header.byteCount >= BatchHeader.size,
             header.byteCount <= bytes.count
         else { return nil }
-        self.header = header
         self.bytes = bytes.prefix(header.byteCount)
     }
 
@@ -128,8 +139,6 @@ package struct RecordBatch: Sendable {
 
     /// Sets base offset and leader epoch. The writer of the partition calls this once, before it publishes the batch.
     package mutating func assignOffset(_ offset: Offset, epoch: LeaderEpoch) {
-        header.baseOffset = offset
-        header.leaderEpoch = epoch
         bytes.patch(offset.rawValue, at: 0)
         bytes.patch(epoch.rawValue, at: 12)
     }
@@ -141,12 +150,9 @@ package struct RecordBatch: Sendable {
     /// then.
     package mutating func setTimes(isLogAppendTime: Bool, max time: Timestamp) {
         guard header.isLogAppendTime != isLogAppendTime || header.maxTimestamp != time else { return }
-        header.attributes = isLogAppendTime ? header.attributes | 8 : header.attributes & ~8
-        header.maxTimestamp = time
-        bytes.patch(header.attributes, at: 21)
+        bytes.patch(isLogAppendTime ? header.attributes | 8 : header.attributes & ~8, at: 21)
         bytes.patch(time.milliseconds, at: 35)
-        header.crc = bytes.dropFirst(21).crc32c()
-        bytes.patch(header.crc, at: 17)
+        bytes.patch(bytes.dropFirst(21).crc32c(), at: 17)
     }
 }
 

@@ -182,9 +182,9 @@ package final class Partition: Sendable {
     /// Removes a watcher. Does nothing if it was notified already.
     package func unwatch(_ token: WatchToken) {
         state.withLock { state in
-            state.watchers.removeAll { $0.id == token.id }
-            state.replicaWatchers.removeAll { $0.id == token.id }
-            state.startWatchers.removeAll { $0.id == token.id }
+            if !state.watchers.isEmpty { state.watchers.removeAll { $0.id == token.id } }
+            if !state.replicaWatchers.isEmpty { state.replicaWatchers.removeAll { $0.id == token.id } }
+            if !state.startWatchers.isEmpty { state.startWatchers.removeAll { $0.id == token.id } }
         }
     }
 }

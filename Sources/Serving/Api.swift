@@ -6,7 +6,7 @@ package import Monitoring
 package import WireProtocol
 
 /// An API with the versions that this broker serves.
-package struct Api: Sendable {
+package final class Api: Sendable {
     /// Which requests of a connection a request may be in flight together with (`KafkaSession`).
     package enum Concurrency: Sendable {
         case nothing
@@ -71,7 +71,7 @@ package struct Api: Sendable {
         handle = { (reader, call) throws(DecodeError) in
             if let usualForm, usualForm(reader, call) { return }
             let request = try Request(checking: &reader, version: call.version)
-            guard let access = call.access, !isForwarded || call.context.origin.kind == .controller else {
+            guard let access = call.access, !isForwarded || call.context.origin.isForControllers else {
                 return handler(request, call)
             }
             call.restrict(request, to: access, handler)

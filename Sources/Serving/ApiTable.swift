@@ -10,7 +10,7 @@ import Monitoring
 import Shares
 package import WireProtocol
 
-package struct ApiTable: Sendable {
+package final class ApiTable: Sendable {
     /// All served APIs, sorted by key.
     let all: [Api]
     private let byNumber: [Api?]
@@ -76,7 +76,7 @@ package struct ApiTable: Sendable {
             usualForm: ProduceHandler.handleSingle, ProduceHandler.handle),
         Api(FetchRequest.self, kind: .fetch, beside: .sameApi, length: .long, usualForm: FetchHandler.handleSingle) {
             request, call in
-            if call.context.origin.kind == .controller {
+            if call.context.origin.isForControllers {
                 QuorumHandler.handle(request, call)
             } else {
                 FetchHandler.handle(request, call)

@@ -17,7 +17,7 @@ extension Call {
         _ request: Request, to access: ClientAccess, _ handler: (Request, Call) -> Void
     ) {
         var request = request
-        let isForControllers = context.origin.kind == .controller
+        let isForControllers = context.origin.isForControllers
         switch request.restrict(to: access, RequestForm(version: version, isForControllers: isForControllers)) {
         case .none: handler(request, self)
         case .refused(let response): answer(response)

@@ -31,6 +31,7 @@ package final class Origin: Sendable {
     package let listener: String
     /// Whether the listener is for clients or for controllers.
     package let kind: ListenerKinds
+    let isForControllers: Bool
     package let principal: Principal
     /// Whether the client has logged in by a delegation token.
     package let hasDelegationToken: Bool
@@ -41,7 +42,7 @@ package final class Origin: Sendable {
 
     init(_ transport: any Transport, listener: String, kind: ListenerKinds) {
         self.listener = listener
-        self.kind = kind
+        (self.kind, isForControllers) = (kind, kind == .controller)
         principal = transport.principal
         hasDelegationToken = transport.hasDelegationToken
         remoteAddress = transport.remoteAddress
@@ -87,7 +88,7 @@ package final class Call: Caller {
         self.arrivedAt = arrivedAt
         self.startedAt = startedAt
         let traits = shard.server.apis.traits(of: context.apiKey)
-        kind = context.origin.kind == .controller ? .node : traits.kind
+        kind = context.origin.isForControllers ? .node : traits.kind
         concurrency = traits.concurrency
         self.context = context
         self.shard = shard
@@ -139,7 +140,15 @@ package final class Call: Caller {
     /// Sends a response that has no errors and no throttle time. Only for a call that is not timed.
     func answer(_ response: SingleFetchResponse) {
         guard complete() else { return }
-        session.complete(self, with: response.frame(version: context.version, correlationId: context.correlationId))
+        session.complete(
+            self, with: response.frame(version: version, correlationId: context.correlationId, spare: &shard.spareBlock))
+    }
+
+    /// Likewise.
+    func answer(_ response: SingleProduceResponse) {
+        guard complete() else { return }
+        session.complete(
+            self, with: response.frame(version: version, correlationId: context.correlationId, spare: &shard.spareBlock))
     }
 
     /// Sends `response`, and closes the connection when all its responses have left.

@@ -93,8 +93,8 @@ final class KafkaSession: Session {
     }
 
     var principal: Principal { transport.principal }
-    var isClosed: Bool { connection.state == .closed }
-    private var isDraining: Bool { connection.state == .draining }
+    var isClosed: Bool { connection.isClosed }
+    private var isDraining: Bool { connection.isDraining }
 
     // MARK: Requests
 
@@ -169,16 +169,14 @@ final class KafkaSession: Session {
         trackHeartbeats(cachedHeartbeat.key)
         shard.connections.release(frame.count)
         shard.counters.times.finishedAtOnce(.group, at: receivedAt)
-        var byteCount = 0
-        for index in response.indices { byteCount += response[index].count }
-        handOver(byteCount)
+        handOver(response.byteCount)
         transport.send(response)
         return true
     }
 
     /// Whether the limits of the connection let another request begin.
     private var mayBegin: Bool {
-        connection.state != .muted && pauseCount == 0 && responses.count < shard.limits.requestsPerConnectionMax
+        !connection.isMuted && pauseCount == 0 && responses.count < shard.limits.requestsPerConnectionMax
             && responseByteCount + transport.unsentCount < Connection.unsentMax
     }
 
@@ -245,10 +243,12 @@ final class KafkaSession: Session {
 
     /// Defers the events of a client that sends only heartbeats.
     private func trackHeartbeats(_ key: ApiKey) {
-        if key == .heartbeat || key == .consumerGroupHeartbeat || key == .streamsGroupHeartbeat {
+        switch key {
+        case .heartbeat, .consumerGroupHeartbeat, .streamsGroupHeartbeat:
             heartbeatsInARow += 1
             if heartbeatsInARow == 2 { transport.setDeferred(true) }
-        } else if heartbeatsInARow > 0 {
+        default:
+            guard heartbeatsInARow > 0 else { return }
             heartbeatsInARow = 0
             transport.setDeferred(false)
         }
@@ -268,8 +268,7 @@ final class KafkaSession: Session {
         guard !isClosed, call.slot >= firstSlot, call.slot - firstSlot < responses.count else { return call.recordTimes() }
         if heartbeat?.slot == call.slot { heartbeat = nil }
         requests.finish(call.concurrency)
-        var byteCount = 0
-        for piece in pieces { byteCount += piece.count }
+        let byteCount = pieces.byteCount
         responses[Int(call.slot - firstSlot)] = Response(call: call, pieces: pieces, byteCount: byteCount)
         responseByteCount += byteCount
         if call.slot == firstSlot { shard.loop.runNext { self.sendResponses() } }
@@ -295,11 +294,13 @@ final class KafkaSession: Session {
             recordTimes(of: response.call, end: end)
         }
         firstSlot += UInt64(ready)
-        if ready == responses.count {
-            // The next requests need the memory again; that of many is given back.
-            responses.removeAll(keepingCapacity: responses.capacity <= KafkaSession.responsesKept)
-        } else {
+        if ready < responses.count {
             responses.removeFirst(ready)
+        } else if responses.capacity > KafkaSession.responsesKept {
+            responses = []
+        } else {
+            // The next requests need the memory again. `removeAll` takes longer for so few.
+            for _ in 0..<ready { responses.removeLast() }
         }
         resume()
     }
@@ -330,7 +331,7 @@ final class KafkaSession: Session {
             for (call, _) in unsent.prefix(count) { call.recordTimes() }
             if count == unsent.count { unsent = [] } else { unsent.removeFirst(count) }
         }
-        if connection.state != .reading, !isClosed { resume() }
+        if !connection.isReading, !isClosed { resume() }
     }
 
     // MARK: Parked requests
@@ -382,7 +383,7 @@ final class KafkaSession: Session {
 }
 
 /// The requests of one connection without a response, and which of them may be in flight together.
-private struct RequestQueue {
+private struct RequestQueue: ~Copyable {
     /// Waiting requests in the order in which they arrived; those before `head` have begun.
     private var frames: [(frame: ByteSlice, arrivedAt: Instant)] = []
     private var head = 0

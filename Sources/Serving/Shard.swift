@@ -4,6 +4,7 @@
 
 import Access
 import Basics
+import Bytes
 import ClusterImage
 import Configuration
 import Coordinators
@@ -56,6 +57,8 @@ package final class Shard {
     /// Which quotas clients have.
     private(set) var limited: LimitedKinds
     var counters = LoopCounters()
+    /// The block of the last short response, for the next one.
+    var spareBlock = Memory(capacity: 0)
 
     init(loop: any EventLoop, server: Server, limits: Limits) {
         (self.loop, self.server, self.limits) = (loop, server, limits)

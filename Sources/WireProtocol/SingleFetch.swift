@@ -135,12 +135,13 @@ package struct SingleFetchResponse {
 
     package init() {}
 
-    package func frame(version: Int16, correlationId: Int32) -> [Outgoing] {
+    /// `spare` is as for `ByteWriter`.
+    package func frame(version: Int16, correlationId: Int32, spare: inout Memory) -> [Outgoing] {
         let (isFlexible, recordBytes) = (version >= FetchResponse.flexibleFrom, records?.count ?? 0)
         let name = version < SingleFetchResponse.firstVersionWithIds ? WireSize.string(topicName, isFlexible) : 16
         let lengths = isFlexible ? 3 + sizeOfUnsignedVarint(UInt32(truncatingIfNeeded: recordBytes + 1)) + 4 : 16
         let size = 30 + name + lengths + (version >= 5 ? 8 : 0) + (version >= 7 ? 6 : 0) + (version >= 11 ? 4 : 0)
-        var writer = ByteWriter(capacity: 4 + size)
+        var writer = ByteWriter(capacity: 4 + size, reusing: &spare)
         writer.writeInteger(Int32(clamping: size + recordBytes))
         writer.writeInteger(correlationId)
         if isFlexible { writer.writeInteger(UInt8(0)) }

@@ -13,7 +13,9 @@ from counted_broker import CountedBroker
 from crc32c import crc32c
 
 # What one request may cost: instructions, system calls, bytes copied. Some 4 % above what it costs on a busy machine.
-BOUNDS = {"produce": (24_600, 5, 1_100), "fetch": (19_000, 6, 700), "heartbeat": (4_400, 2, 80)}
+BOUNDS = {
+    "produce": (24_600, 5, 1_100), "fetch": (19_000, 6, 700), "heartbeat": (4_400, 2, 80),
+    "produce and waiting fetch": (60_000, 16, 4_000)}
 PARTS = 14
 ROUNDS = 25
 
@@ -98,13 +100,22 @@ def batch():
     return struct.pack(">qiib", 0, len(tail) + 9, -1, 2) + struct.pack(">I", crc32c(tail)) + tail
 
 
-def requests(broker):
-    """What is counted, each as a call without arguments that makes ROUNDS requests."""
+def producer(broker):
+    """A connection that has made a topic, and the body of a produce for it."""
     peer = Peer(broker.port)
     peer.ask(19, 2, array(text("t") + struct.pack(">ih", 1, 1) + array() + array()) + struct.pack(">ib", 30_000, 0))
     produce = struct.pack(">hhi", -1, -1, 30_000) + array(text("t") + array(struct.pack(">i", 0) + data(batch())))
     until(lambda: peer.ask(0, 3, produce)[11:17] == bytes(6) or None, 30)
-    fetch = struct.pack(">iiiib", -1, 0, 1, 1 << 20, 0) + array(text("t") + array(struct.pack(">iqi", 0, 0, 200)))
+    return peer, produce
+
+
+def fetch(offset, wait_ms):
+    return struct.pack(">iiiib", -1, wait_ms, 1, 1 << 20, 0) + array(text("t") + array(struct.pack(">iqi", 0, offset, 200)))
+
+
+def requests(broker):
+    """What is counted, each as a call without arguments that makes ROUNDS requests."""
+    peer, produce = producer(broker)
     members = [Member(broker.port, f"g{number}") for number in range(ROUNDS)]
     until(lambda: all(member.has_coordinator() for member in members) or None, 60)
     for member in members:
@@ -129,18 +140,34 @@ def requests(broker):
         for member in members:
             member.answer()
 
-    return {"produce": lambda: repeat(0, 3, produce), "fetch": lambda: repeat(1, 4, fetch), "heartbeat": beat}
+    return {"produce": lambda: repeat(0, 3, produce), "fetch": lambda: repeat(1, 4, fetch(0, 0)), "heartbeat": beat}
+
+
+def requests_of_a_waiting_reader(broker):
+    """It waits at the end of the log for each record, as consumers and followers do."""
+    (peer, produce), reader = producer(broker), Peer(broker.port)
+
+    def follow():
+        last, = struct.unpack(">q", peer.ask(0, 3, produce)[17:25])
+        for offset in range(last + 1, last + 1 + ROUNDS):
+            reader.send(1, 4, fetch(offset, 30_000))
+            peer.ask(0, 3, produce)
+            assert reader.answer().endswith(b"x" * 100 + b"\0")
+
+    return {"produce and waiting fetch": follow}
 
 
 def is_within(name, costs):
     return all(cost <= bound for cost, bound in zip(costs, BOUNDS[name]))
 
 
-def test_a_batch_a_fetch_and_a_heartbeat_cost_no_more_than_before(tmp_path):
-    broker = CountedBroker(tmp_path / "data")
+# With one event loop the fetch is always read before the produce is written.
+@pytest.mark.parametrize("counted, settings", [(requests, ()), (requests_of_a_waiting_reader, ("martlet.threads=1",))])
+def test_a_batch_a_fetch_and_a_heartbeat_cost_no_more_than_before(tmp_path, counted, settings):
+    broker = CountedBroker(tmp_path / "data", *settings)
     broker.launch()
     found = {}
-    for name, make_requests in requests(broker).items():
+    for name, make_requests in counted(broker).items():
         parts = []
         # The cheapest part has the least of what the broker does now and then by itself. A busy machine takes more parts.
         while len(parts) < PARTS or (len(parts) < 5 * PARTS and not is_within(name, found[name])):

@@ -409,6 +409,21 @@ import Testing
 }
 
 @Suite struct TruncationTests {
+    @Test func `an offset is found where it lies now, though the last append had it elsewhere`() throws {
+        let folder = Folder()
+        var configuration = LogConfiguration()
+        configuration.segmentBytes = 500
+        let log = try openLog(folder.path, configuration).log
+        for value in ["a", "b", "c", "d"] { _ = try log.append([try makeBatch([value])]) }
+        _ = try log.truncate(to: Offset(1))
+        // The first of these begins a segment.
+        let values = [String(repeating: "x", count: 400), "e", "f", "g"]
+        _ = try log.append(try values.map { try makeBatch([$0]) })
+        #expect(try readAll(log) == ["a"] + values)
+        let read = try log.read(from: Offset(3), limit: log.endOffset, countMax: 1, wholeFirst: true)
+        #expect(try read.region?.position == makeBatch(["e"]).bytes.count)
+    }
+
     @Test func `a cut log is as if what is gone had never been appended`() throws {
         var random = SeededRandom(seed: 11)
         for _ in 0..<40 {

@@ -43,7 +43,7 @@ private func isReadAlike(_ bytes: ByteSlice, _ version: Int16) throws -> Bool {
 private final class NoFile: FileSource {}
 
 /// The bytes, with each range of a file as its position and size.
-private func flattened(_ pieces: [Outgoing]) -> [Int] {
+func flattened(_ pieces: [Outgoing]) -> [Int] {
     pieces.flatMap { piece -> [Int] in
         switch piece {
         case .bytes(let slice): slice.array.map(Int.init)
@@ -107,9 +107,9 @@ struct SingleFetchTests {
                     FetchResponse.FetchableTopicResponse { ($0.topic, $0.topicId, $0.partitions) = ("zürich", topicId, [data]) }
                 ]
             }
-            #expect(
-                flattened(short.frame(version: version, correlationId: 5))
-                    == flattened(general.frame(version: version, correlationId: 5)))
+            var spare = Memory(capacity: 0)
+            let frame = short.frame(version: version, correlationId: 5, spare: &spare)
+            #expect(flattened(frame) == flattened(general.frame(version: version, correlationId: 5)))
         }
     }
 }

@@ -66,14 +66,32 @@ struct SingleProduceTests {
         #expect(SingleProduceRequest(ByteReader(ByteSlice(bytes)), version: 9) == nil)
     }
 
-    @Test(arguments: ProduceResponse.versions) func `the response has the bytes of the general one`(version: Int16) throws {
-        var response = SingleProduceResponse(
-            topicName: version < 13 ? "zürich" : "", topicId: version < 13 ? .zero : Uuid(high: 3, low: 4), partition: 7,
-            baseOffset: 1 << 40)
-        (response.logAppendTimeMs, response.logStartOffset, response.throttleTimeMs) = (1_700_000_000_000, version < 5 ? -1 : 12, 5)
-        #expect(response.encoded(version: version) == response.general.encoded(version: version))
-        #expect(response.encodedSize(version: version) == response.encoded(version: version).count)
-        #expect(try SingleProduceResponse(decoding: response.encoded(version: version), version: version) == response)
+    @Test(arguments: ProduceResponse.versions) func `the response has the bytes of the general one`(version: Int16) {
+        var short = SingleProduceResponse()
+        (short.topicName, short.topicId, short.partition) = ("zürich", Uuid(high: 3, low: 4), 7)
+        (short.baseOffset, short.logAppendTimeMs, short.logStartOffset) = (1 << 40, 1_700_000_000_000, 12)
+        let result = ProduceResponse.PartitionProduceResponse {
+            ($0.index, $0.baseOffset, $0.logAppendTimeMs, $0.logStartOffset) = (7, 1 << 40, 1_700_000_000_000, 12)
+        }
+        let topic = ProduceResponse.TopicProduceResponse {
+            ($0.name, $0.topicId, $0.partitionResponses) = (short.topicName, short.topicId, [result])
+        }
+        let general = ProduceResponse { $0.responses = [topic] }
+        var spare = Memory(capacity: 0)
+        let frame = short.frame(version: version, correlationId: 5, spare: &spare)
+        #expect(flattened(frame) == flattened(general.frame(version: version, correlationId: 5)))
+    }
+
+    @Test func `a response that is not sent yet keeps its bytes, and one that is gives its block to the next`() {
+        var spare = Memory(capacity: 0)
+        var first = SingleProduceResponse().frame(version: 9, correlationId: 1, spare: &spare)
+        let expected = flattened(first)
+        _ = SingleProduceResponse().frame(version: 9, correlationId: 2, spare: &spare)
+        #expect(flattened(first) == expected)
+        // Larger than the writer would make it.
+        spare = Memory(capacity: 500)
+        first = SingleProduceResponse().frame(version: 9, correlationId: 1, spare: &spare)
+        #expect(flattened(first) == expected && spare.capacity == 500)
     }
 }
 

@@ -33,6 +33,8 @@ struct SegmentReading {
     private let end: Int
     private let bound: Offset
     private let isActive: Bool
+    /// `Published.lastAppend`, in the active segment.
+    private let lastAppend: (offset: Offset, position: Int)?
     private let wait: DiskAccess
     private let scratch: Memory
     /// The range that the last checks found in memory.
@@ -56,6 +58,7 @@ struct SegmentReading {
         end = view.size(of: index)
         expected = min(expecting, end) + SegmentReading.askedAtOnce
         isActive = index == view.segments.count - 1
+        lastAppend = isActive ? view.lastAppend : nil
         bound = isActive ? view.end : view.segments[index + 1].base
     }
 
@@ -194,6 +197,7 @@ struct SegmentReading {
     /// Returns the position where the search for `offset` begins: the start of a batch that is not after it. Skips index entries that do
     /// not match the .log file.
     mutating func start(for offset: Offset) throws(StorageError) -> Int {
+        if let lastAppend, lastAppend.offset == offset { return lastAppend.position }
         var (number, below, above) = try segment.entries(around: offset, mayWait: mayBlock)
         // If every batch has an entry, the next entry is that of the batch with the offset.
         if let above, try holds(above, offset, behind: below) { return Int(above.position) }

@@ -13,7 +13,7 @@ struct SendQueue {
     var isEmpty: Bool { unsentCount == 0 }
 
     mutating func append(_ more: [Outgoing]) {
-        let added = more.reduce(0) { $0 + $1.count }
+        let added = more.byteCount
         guard added > 0 else { return }
         if unsentCount == 0 { pieces = more } else { pieces += more }
         unsentCount += added

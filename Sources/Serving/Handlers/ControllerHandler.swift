@@ -13,7 +13,7 @@ package enum ControllerHandler {
     private static let timeout: Duration = .seconds(30)
 
     package static func handle<Request: ControllerRequest>(_ request: Request, _ call: Call) {
-        if call.context.origin.kind == .controller {
+        if call.context.origin.isForControllers {
             handleAsController(request, call)
         } else {
             forward(request, for: call) { call.answer($0) }
@@ -23,7 +23,7 @@ package enum ControllerHandler {
     /// Handles the heartbeat of a broker. The controller also learns when the connection ends, since the process of the broker
     /// may have ended with it.
     static func handleHeartbeat(_ request: BrokerHeartbeatRequest, _ call: Call) {
-        if call.context.origin.kind == .controller {
+        if call.context.origin.isForControllers {
             let (node, broker) = (call.shard.node, NodeId(request.brokerId))
             _ = call.atEndOfConnection("heartbeats") { node.heartbeatConnectionEnded(broker) }
         }

@@ -15,7 +15,7 @@ import Testing
             topic: settings, brokerDynamic: [:], clusterDynamic: [:], node: try NodeConfiguration([]))
         let topic = TopicView(image: TopicImage(name: "t", id: Uuid(high: 1, low: 1)), configuration: configuration, replicas: [:])
         return ProduceBatchValidator(
-            topic, TopicPartition("t", 0), allowsZstd: true, now: Timestamp(milliseconds: now()))
+            topic, partition: 0, allowsZstd: true, now: Timestamp(milliseconds: now()))
     }
 
     private func batch(_ value: ByteSlice, _ compression: CompressionType) throws -> ByteSlice {

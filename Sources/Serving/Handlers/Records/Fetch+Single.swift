@@ -14,7 +14,7 @@ import WireProtocol
 extension FetchHandler {
     /// Returns false, and does nothing, for a request of another form, and for an unknown topic.
     static func handleSingle(_ reader: ByteReader, _ call: Call) -> Bool {
-        guard call.context.origin.kind != .controller, let request = SingleFetchRequest(reader, version: call.version) else {
+        guard !call.context.origin.isForControllers, let request = SingleFetchRequest(reader, version: call.version) else {
             return false
         }
         let terms = request.terms

@@ -1,4 +1,4 @@
-// Produce: gives the record batches of a request to an `AppendOperation`, and makes the response of its results.
+// Produce: gives the record batches of a request to a `SingleAppend` or an `AppendOperation`, and makes the response of the results.
 
 import Access
 import Authorization
@@ -8,7 +8,8 @@ import ClusterImage
 import Environment
 import Log
 import Monitoring
-import Operations
+package import Operations
+import Quotas
 import Replicas
 import Replication
 import WireProtocol
@@ -33,10 +34,20 @@ enum ProduceHandler {
             let topic = context.topic(request.topicName, request.topicId),
             call.access?.hasAllowed(.write, .topic, topic.name) ?? true
         else { return false }
+        let (index, allowsZstd) = (request.partition, call.version >= firstVersionWithZstd)
+        var budget = ProduceBatchValidator.briefBytesMax
+        let checked = CheckedBatch(request.records, for: index, of: topic, allowsZstd: allowsZstd, budget: &budget, context)
+        if case .valid(let batch, let replica) = checked,
+            SingleAppend.start(
+                batch, to: replica, of: topic, acks: request.acks, timeoutMs: request.timeoutMs, for: call, on: context.loop)
+        {
+            return true
+        }
         AppendOperation(
-            context, for: call, count: 1, acks: request.acks, timeoutMs: request.timeoutMs,
-            allowsZstd: call.version >= firstVersionWithZstd, checkTransaction: TransactionQuestions.refuseAll
-        ) { respondToSingle($0, call) }.append(request.records, to: request.partition, of: topic)
+            context, for: call, count: 1, acks: request.acks, timeoutMs: request.timeoutMs, allowsZstd: allowsZstd,
+            checkTransaction: TransactionQuestions.refuseAll
+        ) { respond([named(topic, call)], $0.parts, acks: $0.acks, throttleTime: $0.throttleTime, call) }
+        .append(checked, to: index, of: topic)
         return true
     }
 
@@ -94,16 +105,25 @@ enum ProduceHandler {
     /// A topic as the request names it, with the number of its partitions there.
     private typealias NamedTopic = (name: String, id: Uuid, count: Int)
 
-    private static func respondToSingle(_ operation: AppendOperation, _ call: Call) {
-        guard let topic = operation.parts[0].topic else { preconditionFailure("the short form is for known topics") }
-        let (name, id) = call.version >= firstVersionWithTopicIds ? ("", topic.id) : (topic.name, Uuid.zero)
-        guard case .stored(let base, let time, let start) = operation.parts[0].result, operation.acks != 0 else {
-            return respond([(name, id, 1)], operation.parts, acks: operation.acks, throttleTime: operation.throttleTime, call)
+    /// `topic` with one partition.
+    private static func named(_ topic: TopicView, _ call: Call) -> NamedTopic {
+        call.version >= firstVersionWithTopicIds ? ("", topic.id, 1) : (topic.name, .zero, 1)
+    }
+
+    /// The short form of the response has no place for an error or a throttle time.
+    fileprivate static func respond(to append: SingleAppend, _ outcome: AppendOutcome, _ call: Call) {
+        let topic = append.topic
+        guard case .stored(let base, let time, let start) = outcome, append.acks != 0, append.throttleTime == .zero,
+            !call.shard.limited.produce, !call.shard.limited.request
+        else {
+            let part = AppendOperation.Part(topic: topic, partition: append.partition, result: outcome)
+            return respond([named(topic, call)], [part], acks: append.acks, throttleTime: append.throttleTime, call)
         }
-        var response = SingleProduceResponse(
-            topicName: name, topicId: id, partition: operation.parts[0].partition, baseOffset: base.rawValue)
-        (response.logAppendTimeMs, response.logStartOffset) = (time.milliseconds, start.rawValue)
-        response.throttleTimeMs = Int32(clamping: max(operation.throttleTime, call.recordProduce()).wholeMilliseconds)
+        var response = SingleProduceResponse()
+        (response.topicName, response.topicId, response.partition) = (topic.name, topic.id, append.partition)
+        (response.baseOffset, response.logAppendTimeMs, response.logStartOffset) = (
+            base.rawValue, time.milliseconds, start.rawValue
+        )
         call.answer(response)
     }
 
@@ -201,6 +221,10 @@ enum ProduceHandler {
         case .refused(let reason): reason as? ProduceError ?? ProduceError(code: .unknownServerError)
         }
     }
+}
+
+extension Call: SingleAppendCaller {
+    package func finish(_ append: SingleAppend, with outcome: AppendOutcome) { ProduceHandler.respond(to: append, outcome, self) }
 }
 
 extension InvalidBatchError.Kind {
