@@ -12,10 +12,10 @@ from conftest import BINARY, ROOT, go_on, pause, until
 from counted_broker import CountedBroker
 from crc32c import crc32c
 
-# What one request may cost: instructions, system calls, bytes copied. Some 4 % above what it costs on a busy machine.
+# What one request may cost: instructions, system calls, bytes copied. Some 5 % above what it costs on a busy machine.
 BOUNDS = {
-    "produce": (24_600, 5, 1_100), "fetch": (19_000, 6, 700), "heartbeat": (4_400, 2, 80),
-    "produce and waiting fetch": (60_000, 16, 4_000)}
+    "produce": (20_600, 5, 1_000), "fetch": (16_300, 6, 500), "heartbeat": (4_400, 2, 80),
+    "produce and waiting fetch": (51_200, 9, 2_500)}
 PARTS = 14
 ROUNDS = 25
 
