@@ -97,10 +97,17 @@ def scale(kind):
             "1,000 partitions and 100 connections under load: VmRSS MiB": loaded}
 
 
+def with_long_log(kind):
+    """A server with 2 GB that are on the disk: while the kernel writes them, any program's appends wait now and then."""
+    server = Server(kind, 65, 65 * 32000 * 1000)
+    server.load("produce", 4, 5, 65, 1000, 32000, 0)
+    os.sync()
+    return server
+
+
 def pair(kind):
-    """Small produces at 1,000/s on one connection while another reads a log of 4 GB at 200 MB/s."""
-    server = Server(kind, 65, 65 * 62000 * 1000)
-    server.load("produce", 4, 5, 65, 1000, 62000, 0)
+    """Small produces at 1,000/s on one connection while another reads a long log at 200 MB/s."""
+    server = with_long_log(kind)
     reader = subprocess.Popen([TOOLS / "load", "fetch", str(server.port), "bench", "1048576", "2000000000", "200000000"],
                               stdout=subprocess.DEVNULL)
     paced = server.load("produce", 1, 1, 65, 10, 8000, 1000)
@@ -122,8 +129,7 @@ def forget(folder):
 
 def cold_pair(kind):
     """The same pair with a log that is not in the page cache."""
-    server = Server(kind, 65, 65 * 62000 * 1000)
-    server.load("produce", 4, 5, 65, 1000, 62000, 0)
+    server = with_long_log(kind)
     forget(server.folder)
     reader = subprocess.Popen([TOOLS / "load", "fetch", str(server.port), "bench", "1048576", "2000000000", "200000000"],
                               stdout=subprocess.PIPE, text=True)
