@@ -1,4 +1,5 @@
 """The broker beside the floor program: batches, single records, readers, starts, librdkafka, connections and partitions."""
+import concurrent.futures
 import json
 import os
 import pathlib
@@ -7,9 +8,10 @@ import socket
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 
-from measuring import BINARY, OTHER, QUESTION, TOOLS, Server, free_port, rounds, sides
+from measuring import BINARY, OTHER, QUESTION, TOOLS, Server, free_port, rounds, run_load, sides
 
 
 def batches(kind, records, count, label):
@@ -97,25 +99,31 @@ def scale(kind):
             "1,000 partitions and 100 connections under load: VmRSS MiB": loaded}
 
 
-def with_long_log(kind):
-    """A server with 2 GB that are on the disk: while the kernel writes them, any program's appends wait now and then."""
-    server = Server(kind, 65, 65 * 32000 * 1000)
-    server.load("produce", 4, 5, 65, 1000, 32000, 0)
-    os.sync()
-    return server
+def beside_reader(server, rate):
+    """The p99 of small produces at 1,000/s on one connection, while another reads 400 MB again and again; `rate` 0 is full speed."""
+    is_over = threading.Event()
+
+    def read():
+        while not is_over.is_set():
+            run_load("fetch", server.port, "bench", 1 << 20, 400_000_000, rate)
+
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        reading = pool.submit(read)
+        paced = server.load("produce", 1, 1, 65, 10, 3800, 1000)
+        is_over.set()
+        reading.result()
+    return paced["p99"]
 
 
 def pair(kind):
-    """Small produces at 1,000/s on one connection while another reads a long log at 200 MB/s."""
-    server = with_long_log(kind)
-    reader = subprocess.Popen([TOOLS / "load", "fetch", str(server.port), "bench", "1048576", "2000000000", "200000000"],
-                              stdout=subprocess.DEVNULL)
-    paced = server.load("produce", 1, 1, 65, 10, 8000, 1000)
-    alive = reader.poll() is None
-    reader.kill()
-    reader.wait()
+    """The log is short, so that it stays in memory, and on the disk, so that no append waits for the kernel to write it."""
+    server = Server(kind, 65)
+    server.load("produce", 4, 5, 65, 1000, 6600, 0)
+    os.sync()
+    found = {"produce beside a reader at 200 MB/s: p99 us": beside_reader(server, 200_000_000),
+             "produce beside a reader at full speed: p99 us": beside_reader(server, 0)}
     server.end()
-    return {"produce beside a reader at 200 MB/s: p99 us": paced["p99"]} if alive else {}
+    return found
 
 
 def forget(folder):
@@ -128,8 +136,9 @@ def forget(folder):
 
 
 def cold_pair(kind):
-    """The same pair with a log that is not in the page cache."""
-    server = with_long_log(kind)
+    """The same producer beside a reader of 2 GB that are not in the page cache."""
+    server = Server(kind, 65, 65 * 32000 * 1000)
+    server.load("produce", 4, 5, 65, 1000, 32000, 0)
     forget(server.folder)
     reader = subprocess.Popen([TOOLS / "load", "fetch", str(server.port), "bench", "1048576", "2000000000", "200000000"],
                               stdout=subprocess.PIPE, text=True)
