@@ -50,6 +50,24 @@ private func pattern(_ count: Int) -> [UInt8] { (0..<count).map { UInt8(truncati
         }
     }
 
+    @Test func `what was sent is freed while the rest waits for its reader`() throws {
+        struct Watched: Sendable { weak var memory: Memory? }
+        try withWorld(loops: 1) { world in
+            let watched = Inbox<Watched>()
+            let listener = try serve(world, Inbox<Event>()) { transport, bytes in
+                let memory = Memory(capacity: bytes.count)
+                memory.copy(bytes, to: 0)
+                watched.put(Watched(memory: memory))
+                let rest = ByteSlice([UInt8](repeating: 0, count: 32 << 20))
+                transport.send([.bytes(ByteSlice(memory, offset: 0, count: bytes.count)), .bytes(rest)])
+            }
+            let peer = PlainPeer(port: listener.address.port, receiveBuffer: 4096)
+            peer.write([7])
+            #expect(peer.read(2) == [7, 0])
+            #expect(world.inside { _ in watched.values.map { $0.memory == nil } } == [true])
+        }
+    }
+
     @Test func `what patient peers say arrives, while they keep on saying something and after a silence`() throws {
         try withWorld(loops: 1) { world in
             let server = Inbox<Event>()

@@ -1,6 +1,7 @@
 // The queued data of a connection, in order. A plain value without system calls.
 //
-// Invariant: `unsentCount` is the size of all pieces without the first `headSent` bytes of the first. An empty queue has no memory.
+// Invariant: `unsentCount` is the size of all pieces without the first `headSent` bytes of the first. It keeps no memory and no
+// file for what was sent.
 
 import Bytes
 
@@ -61,6 +62,7 @@ struct SendQueue {
         headSent += count
         while head < pieces.count, headSent >= pieces[head].count {
             headSent -= pieces[head].count
+            pieces[head] = .bytes(.empty)
             head += 1
         }
         if head >= 64, head * 2 > pieces.count {
