@@ -119,28 +119,13 @@ package enum ProfileCommand {
         let profiles = try Profiles()
         let current = profiles.current
         let rows = try profiles.names.map { name in (name, try Arguments.properties(ofFile: profiles.path(of: name))) }
-        if try arguments.wantsJson() {
-            let values = rows.map { name, properties in
-                Json.object([
-                    ("name", .string(name)), ("current", .bool(name == current)),
-                    (
-                        "properties",
-                        .object(
-                            properties.sorted { $0.key < $1.key }.filter { !isSecret($0.key) }.map { ($0.key, .string($0.value)) })
-                    ),
-                ])
-            }
-            try Json.array(values).print()
-            return 0
-        }
-        var table = TextTable("PROFILE", "USED", "BROKERS", "PROTOCOL", "USER")
-        table.rows = rows.map { name, properties in
-            [
-                name, name == current ? "yes" : "-", properties["bootstrap.servers"] ?? "-",
-                properties["security.protocol"] ?? "PLAINTEXT", properties["sasl.username"] ?? "-",
-            ]
-        }
-        try table.print(arguments)
+        try Listing(
+            rows, .both("PROFILE", "name") { .string($0.0) },
+            .both("USED", "current", { .bool($0.0 == current) }, cell: { $0.0 == current ? "yes" : "-" }),
+            .json("properties") { .object($0.1.filter { !isSecret($0.key) }.sorted(by: <).map { ($0.key, .string($0.value)) }) },
+            .table("BROKERS") { $0.1["bootstrap.servers"] ?? "-" }, .table("PROTOCOL") { $0.1["security.protocol"] ?? "PLAINTEXT" },
+            .table("USER") { $0.1["sasl.username"] ?? "-" }
+        ).print(arguments)
         return 0
     }
 

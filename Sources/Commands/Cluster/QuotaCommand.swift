@@ -174,21 +174,17 @@ package enum QuotaCommand {
         let rows = try found(try Session(arguments), of: names).flatMap { info in
             info.values.sorted { $0.key < $1.key }.map { (names: info.names, key: $0.key, value: $0.value) }
         }
-        if try arguments.wantsJson() {
-            let objects = rows.map { row in
-                let entity = row.names.sorted { $0.key > $1.key }.map { type, name in (type, Json.optional(name)) }
-                return Json.object([("entity", .object(entity)), ("quota", .string(row.key)), ("limit", .number(text(row.value)))])
-            }
-            try Json.array(objects).print()
-            return 0
+        typealias Row = (names: [String: String?], key: String, value: Double)
+        let entities: [Listing<Row>.Column] = ["user", "client-id", "ip"].map { type in
+            .table(type.uppercased()) { $0.names[type].map { $0 ?? "(default)" } ?? "-" }
         }
-        var table = TextTable("USER", "CLIENT-ID", "IP", "QUOTA", "LIMIT")
-        table.rows = rows.map { row in
-            let entity = ["user", "client-id", "ip"].map { type in row.names[type].map { $0 ?? "(default)" } ?? "-" }
-            let quota = quotas.first { $0.key == row.key }
-            return entity + [quota?.name ?? row.key, quota?.text(row.value) ?? text(row.value)]
-        }
-        try table.print(arguments)
+        func quota(_ row: Row) -> Quota? { quotas.first { $0.key == row.key } }
+        let others: [Listing<Row>.Column] = [
+            .json("entity") { .object($0.names.sorted { $0.key > $1.key }.map { ($0.key, .optional($0.value)) }) },
+            .both("QUOTA", "quota", { .string($0.key) }, cell: { quota($0)?.name ?? $0.key }),
+            .both("LIMIT", "limit", { .number(text($0.value)) }, cell: { quota($0)?.text($0.value) ?? text($0.value) }),
+        ]
+        try Listing(rows, columns: entities + others).print(arguments)
         return 0
     }
 

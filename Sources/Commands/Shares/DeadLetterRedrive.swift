@@ -34,7 +34,7 @@ enum DeadLetterRedrive {
         run: run)
 
     @Sendable private static func run(_ arguments: Arguments) throws -> Int32 {
-        let json = try arguments.wantsJson()
+        _ = try arguments.wantsJson()
         let count = try arguments.int("-n", in: 1...Int.max)
         let session = try Session(arguments)
         let topic = try DeadLetterCommand.topic(arguments, session)
@@ -57,7 +57,10 @@ enum DeadLetterRedrive {
         } catch let problem as RedriveRun.Problem {
             throw Failure(problem)
         }
-        try print(work.moved, topic, json: json, isExecuted: isExecuted, headings: !arguments.has("--no-headers"))
+        try Listing(
+            work.moved.sorted(by: <), .table("FROM") { _ in topic.name }, .both("TO", "topic") { .string($0.key) },
+            .both("RECORDS", "records") { .int($0.value) }
+        ).print(arguments) { .object([("from", .string(topic.name)), ("executed", .bool(isExecuted)), ("to", $0)]) }
         if work.skipped > 0 { session.printDiagnostic("skipped \(work.skipped) dead letters whose record is gone") }
         if work.moved.isEmpty {
             session.printDiagnostic("there are no dead letters to bring back in \(topic.name)")
@@ -79,20 +82,6 @@ enum DeadLetterRedrive {
             let found = try session.record(at: Offset(offset), of: partition)
         else { throw Failure("there is no record at offset \(offset) of \(partition)", .notFound) }
         return DeadLetter(found.record, in: partition)
-    }
-
-    private static func print(
-        _ moved: [String: Int], _ topic: DeadLetterTopic, json: Bool, isExecuted: Bool, headings: Bool
-    ) throws {
-        let sorted = moved.sorted { $0.key < $1.key }
-        guard !json else {
-            let rows = sorted.map { Json.object([("topic", .string($0.key)), ("records", .int($0.value))]) }
-            let document = Json.object([("from", .string(topic.name)), ("executed", .bool(isExecuted)), ("to", .array(rows))])
-            return try document.print()
-        }
-        var table = TextTable("FROM", "TO", "RECORDS")
-        table.rows = sorted.map { [topic.name, $0.key, "\($0.value)"] }
-        try TextTable.printText(table.text(withHeadings: headings))
     }
 }
 
