@@ -220,7 +220,7 @@ package struct PartitionCoordinator<Core: CoordinatorCore>: Sendable {
     @inlinable
     mutating func addBatch(of result: CoordinatorResult<Core.Record>) {
         if !open.isEmpty { closeBatch() }
-        ready.append(CoordinatorBatch(number: openNumber, records: result.records.map(\.plain), kind: result.kind))
+        ready.append(CoordinatorBatch(number: openNumber, records: result.records.map { $0.plain }, kind: result.kind))
         core.recorded(in: openNumber)
         openNumber += 1
     }
@@ -281,7 +281,7 @@ package struct PartitionCoordinator<Core: CoordinatorCore>: Sendable {
         core.committed(upTo: committed)
         let count = pendingReplies.prefix { $0.number <= committed }.count
         guard count > 0 else { return [] }
-        let free = pendingReplies.prefix(count).map(\.reply)
+        let free = pendingReplies.prefix(count).map { $0.reply }
         pendingReplies.removeFirst(count)
         for reply in free {
             let isFirst = waiting.remove(reply.request) != nil

@@ -3,7 +3,7 @@
 // Owner: the loop of the group.
 
 import Access
-import Basics
+package import Basics
 import ClusterImage
 import Configuration
 import Environment
@@ -12,7 +12,7 @@ import Operations
 import Replicas
 import Replication
 import Synchronization
-import WireProtocol
+package import WireProtocol
 
 final class LocalShareGroup {
     let id: String
@@ -105,8 +105,20 @@ final class LocalShareGroup {
 
     // MARK: Sessions
 
-    /// Opens or continues the session of a request. The last request closes it when its acknowledgements are taken.
-    func session(for request: ShareRequest, _ demand: ShareDemand) throws(ShareSessionError) -> ShareSession {
+    /// Opens or continues the session of a request, and takes its acknowledgements; the last request then closes it. `acknowledged` runs
+    /// when all of them are stored or refused, perhaps at once.
+    func take(
+        _ request: ShareRequest, _ demand: ShareDemand, acknowledged: @escaping ([(key: TopicIdPartition, ShareResult)]) -> Void
+    )
+        throws(ShareSessionError) -> ShareSession
+    {
+        let session = try session(for: request, demand)
+        acknowledge(request.acknowledgements, request.client, completion: acknowledged)
+        if request.closesSession, let freed = try? sessions.close(request.client.memberId) { release(freed) }
+        return session
+    }
+
+    private func session(for request: ShareRequest, _ demand: ShareDemand) throws(ShareSessionError) -> ShareSession {
         let member = request.client.memberId
         if request.opensSession { return open(request.client, demand.added) }
         guard request.closesSession else {
@@ -142,7 +154,7 @@ final class LocalShareGroup {
     }
 
     /// Makes the records of `holders` available again.
-    func release(_ holders: [Int32]) {
+    private func release(_ holders: [Int32]) {
         for key in partitions.keys.sorted() {
             guard let partition = partitions[key] else { continue }
             for holder in holders { partition.release(holder) }
@@ -165,22 +177,19 @@ final class LocalShareGroup {
 
     /// Handles a request that asks for no records.
     func acknowledge(_ request: ShareRequest, _ finish: @escaping (ShareOutcome) -> Void) {
-        let member = request.client.memberId
         guard !request.opensSession else { return finish(ShareOutcome(.invalidShareSessionEpoch)) }
-        do throws(ShareSessionError) {
-            _ = try session(for: request, ShareDemand())
-        } catch {
-            return finish(ShareOutcome(error.code))
-        }
         var outcome = ShareOutcome(.none)
         outcome.lockMilliseconds = settings.lockMilliseconds
-        acknowledge(request.acknowledgements, request.client) { results in
-            outcome.parts = results.map {
-                ShareOutcome.Part(key: $0, acknowledged: $1, leader: self.leader(of: $0, after: $1.code))
+        do throws(ShareSessionError) {
+            _ = try take(request, ShareDemand()) { results in
+                outcome.parts = results.map {
+                    ShareOutcome.Part(key: $0, acknowledged: $1, leader: self.leader(of: $0, after: $1.code))
+                }
+                finish(outcome)
             }
-            finish(outcome)
+        } catch {
+            finish(ShareOutcome(error.code))
         }
-        if request.closesSession, let freed = try? sessions.close(member) { release(freed) }
     }
 
     /// The present leader, if `code` says that the member has asked another broker. One that has refused to lead is none.
@@ -191,8 +200,8 @@ final class LocalShareGroup {
         return (known.leader, known.leaderEpoch)
     }
 
-    /// Calls `completion` when all acknowledgements are stored or refused. The results are in the order of the request.
-    func acknowledge(
+    /// The results are in the order of the request.
+    private func acknowledge(
         _ acknowledgements: [PartitionAcknowledgements], _ client: ShareClient,
         completion: @escaping ([(key: TopicIdPartition, ShareResult)]) -> Void
     ) {
@@ -248,5 +257,106 @@ final class LocalShareGroup {
         for operation in parked { operation.finish() }
         for partition in partitions.values { partition.close() }
         partitions = [:]
+    }
+}
+
+package struct ShareSession: Sendable {
+    /// Stands for the member on this connection in the windows of all partitions.
+    package let holder: Int32
+    /// Number of the connection on this node.
+    package let connection: UInt64
+    /// The number that the next request must have.
+    fileprivate(set) var epoch: Int32 = 1
+    /// In the order in which they are read.
+    package fileprivate(set) var partitions: [TopicIdPartition] = []
+}
+
+package struct ShareSessionError: Error, Hashable, Sendable {
+    package var code: ErrorCode
+
+    package init(code: ErrorCode) { self.code = code }
+}
+
+/// The sessions of the members of one group. A member names its partitions once, and each request has the next number. The session ends when
+/// the member closes it, or with its connection.
+package struct ShareSessions: Sendable {
+    package static let firstEpoch: Int32 = 0
+    package static let lastEpoch: Int32 = -1
+
+    private var sessions: [String: ShareSession] = [:]
+    /// Members that may still have records, with the connection by which they got them.
+    private var holders: [Int32: (member: String, connection: UInt64)] = [:]
+    private var lastHolder: Int32 = 0
+
+    package init() {}
+
+    package var count: Int { sessions.count }
+    package var isEmpty: Bool { sessions.isEmpty && holders.isEmpty }
+
+    package subscript(member: String) -> ShareSession? { sessions[member] }
+
+    /// Members with sessions.
+    package var members: [String] { sessions.keys.sorted() }
+
+    package func member(of holder: Int32) -> String? { holders[holder]?.member }
+
+    /// Returns all holders that are this member: it may acknowledge records that it got in an earlier session.
+    package func holders(of member: String) -> [Int32] { holders.filter { $0.value.member == member }.keys.sorted() }
+
+    /// Opens a session in place of an earlier one. Records that the member has by the same connection stay with it.
+    package mutating func open(_ member: String, _ partitions: [TopicIdPartition], connection: UInt64) -> ShareSession {
+        let known = holders(of: member).first { holders[$0]?.connection == connection }
+        if known == nil { lastHolder = lastHolder == .max ? 1 : lastHolder + 1 }
+        let holder = known ?? lastHolder
+        holders[holder] = (member, connection)
+        var session = ShareSession(holder: holder, connection: connection)
+        session.partitions = partitions.unique
+        sessions[member] = session
+        return session
+    }
+
+    /// Checks the number of a request in a session, and returns the session with `added` and without `removed` partitions.
+    package mutating func advance(
+        _ member: String, epoch: Int32, adding added: [TopicIdPartition] = [], removing removed: Set<TopicIdPartition> = []
+    ) throws(ShareSessionError) -> ShareSession {
+        guard var session = sessions[member] else { throw ShareSessionError(code: .shareSessionNotFound) }
+        guard epoch == session.epoch else { throw ShareSessionError(code: .invalidShareSessionEpoch) }
+        session.epoch = epoch == .max ? 1 : epoch + 1
+        if !added.isEmpty || !removed.isEmpty {
+            session.partitions = (session.partitions + added).unique.filter { !removed.contains($0) }
+        }
+        sessions[member] = session
+        return session
+    }
+
+    /// Moves the partitions that gave records behind the others.
+    package mutating func rotate(_ member: String, _ served: Set<TopicIdPartition>) {
+        guard let partitions = sessions[member]?.partitions, !served.isEmpty, served.count < partitions.count else { return }
+        sessions[member]?.partitions = partitions.filter { !served.contains($0) } + partitions.filter(served.contains)
+    }
+
+    /// Ends the session of the member, and returns the holders whose records are free.
+    package mutating func close(_ member: String) throws(ShareSessionError) -> [Int32] {
+        guard sessions.removeValue(forKey: member) != nil else { throw ShareSessionError(code: .shareSessionNotFound) }
+        let freed = holders(of: member)
+        for holder in freed { holders[holder] = nil }
+        return freed
+    }
+
+    /// A connection has ended, and with it the sessions that it had. A member that came back by another one keeps its new session. Returns
+    /// the holders whose records are free.
+    package mutating func endConnection(_ connection: UInt64) -> [Int32] {
+        let freed = holders.filter { $0.value.connection == connection }.keys.sorted()
+        for holder in freed { holders[holder] = nil }
+        for (member, session) in sessions where session.connection == connection { sessions[member] = nil }
+        return freed
+    }
+}
+
+extension [TopicIdPartition] {
+    /// The elements without repetitions, in order.
+    fileprivate var unique: [TopicIdPartition] {
+        var known: Set<TopicIdPartition> = []
+        return filter { known.insert($0).inserted }
     }
 }

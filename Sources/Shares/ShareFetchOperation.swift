@@ -31,7 +31,8 @@ final class ShareFetchOperation {
     private let group: LocalShareGroup
     private let request: ShareRequest
     private let demand: ShareDemand
-    private let session: ShareSession
+    /// As it was when the request came; `start` sets it.
+    private var session = ShareSession(holder: 0, connection: 0)
     private let answer: (ShareOutcome) -> Void
     private let deadline: Instant
     private var state = State.reading
@@ -59,26 +60,24 @@ final class ShareFetchOperation {
         }
         guard let group = localGroups.group(client.groupId, opens: opens) else { return refuse(.shareSessionNotFound) }
         do throws(ShareSessionError) {
-            ShareFetchOperation(request, demand, group, try group.session(for: request, demand), answer).start()
+            try ShareFetchOperation(request, demand, group, answer).start()
         } catch {
             refuse(error.code)
         }
     }
 
     private init(
-        _ request: ShareRequest, _ demand: ShareDemand, _ group: LocalShareGroup, _ session: ShareSession,
-        _ answer: @escaping (ShareOutcome) -> Void
+        _ request: ShareRequest, _ demand: ShareDemand, _ group: LocalShareGroup, _ answer: @escaping (ShareOutcome) -> Void
     ) {
-        (self.request, self.demand, self.group, self.session, self.answer) = (request, demand, group, session, answer)
+        (self.request, self.demand, self.group, self.answer) = (request, demand, group, answer)
         deadline = group.loop.now + demand.wait
     }
 
-    private func start() {
-        group.acknowledge(request.acknowledgements, client) { results in
+    private func start() throws(ShareSessionError) {
+        session = try group.take(request, demand) { results in
             self.acknowledged = results
             self.respond()
         }
-        if request.closesSession, let freed = try? group.sessions.close(client.memberId) { group.release(freed) }
         if request.closesSession || demand.isRenewal { finishReading() } else { read() }
     }
 

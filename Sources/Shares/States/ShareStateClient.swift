@@ -115,7 +115,8 @@ package final class ShareStateClient {
 }
 
 /// Sends the calls of one kind. Those of one turn of the loop share a request for each broker, or for each group there if the broker has an
-/// older release, or is this one and needs no network. A partition has one call in flight; the next ones wait for its result.
+/// older release, or is this one in a cluster: without a network to share, no group need wait for the followers of another. A partition has one
+/// call in flight; the next ones wait for its result.
 private final class ShareStateSender<Request: ShareStateRequest> {
     typealias Question = Request.Topic.Partition
     typealias Outcome = Result<Request.Response.Topic.Partition, ShareStateError>
@@ -188,7 +189,8 @@ private final class ShareStateSender<Request: ShareStateRequest> {
         var byDestination: [Destination: [Pending]] = [:]
         for pending in calls {
             if let broker = client.coordinator(of: pending.key) {
-                let takesAll = broker != context.node.nodeId && context.view.image.brokers[broker]?.knowsQueues ?? false
+                let brokers = context.view.image.brokers
+                let takesAll = brokers[broker]?.knowsQueues ?? false && (broker != context.node.nodeId || brokers.count == 1)
                 byDestination[Destination(broker: broker, groupId: takesAll ? "" : pending.key.groupId), default: []].append(
                     pending)
             } else {
@@ -244,4 +246,36 @@ private final class ShareStateSender<Request: ShareStateRequest> {
 extension Result where Failure == ShareStateError {
     /// The error code; `.none` for a success.
     package var code: ErrorCode { if case .failure(let error) = self { error.code } else { .none } }
+}
+
+extension ShareStateRequest {
+    /// Asks for several partitions, each named once. Only brokers that know queues understand a request for several groups.
+    fileprivate init(_ questions: [(key: SharePartitionKey, question: Topic.Partition)]) {
+        self.init()
+        let sorted = questions.count == 1 ? questions : questions.sorted { $0.key < $1.key }
+        let hasOneGroup = sorted[0].key.groupId == sorted[sorted.count - 1].key.groupId
+        if hasOneGroup { groupId = sorted[0].key.groupId }
+        var topics: [Topic] = []
+        for index in 0..<sorted.count {
+            let key = sorted[index].key
+            if index == 0 || key.topicId != sorted[index - 1].key.topicId || key.groupId != sorted[index - 1].key.groupId {
+                var topic = Topic()
+                (topic.groupId, topic.topicId) = (hasOneGroup ? "" : key.groupId, key.topicId)
+                topics.append(topic)
+            }
+            topics[topics.count - 1].partitions.append(sorted[index].question)
+        }
+        self.topics = topics
+    }
+
+    /// The results of the partitions. For several groups, `response` has the topics in the order of the request.
+    fileprivate func results(in response: Response) -> [SharePartitionKey: Response.Topic.Partition] {
+        var found: [SharePartitionKey: Response.Topic.Partition] = [:]
+        for (index, topic) in response.results.enumerated() {
+            for result in topic.partitions {
+                found[SharePartitionKey(groupId: group(at: index), topicId: topic.topicId, partition: result.partition)] = result
+            }
+        }
+        return found
+    }
 }

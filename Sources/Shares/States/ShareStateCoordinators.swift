@@ -4,7 +4,7 @@
 import Basics
 import ClusterImage
 import Configuration
-import Coordination
+package import Coordination
 import Coordinators
 import Environment
 import Log
@@ -48,8 +48,9 @@ package final class ShareStateCoordinators {
     /// Asks the coordinators of this node. Other coordinators' partitions get NOT_COORDINATOR.
     package func ask<Request: ShareStateRequest>(_ request: Request, then completion: @escaping (Request.Response) -> Void) {
         let count = request.topics.reduce(0) { $0 + $1.partitions.count }
-        let hasGroups = !request.groupId.isEmpty || !request.topics.contains(where: \.groupId.isEmpty)
-        guard hasGroups, count > 0, !request.topics.contains(where: \.partitions.isEmpty) else {
+        // No key paths: in generic code each use of one makes it anew.
+        let hasGroups = !request.groupId.isEmpty || !request.topics.contains(where: { $0.groupId.isEmpty })
+        guard hasGroups, count > 0, !request.topics.contains(where: { $0.partitions.isEmpty }) else {
             return completion(Request.Response())
         }
         var replies = request.topics.map { [ShareStateReply](repeating: .done, count: $0.partitions.count) }
@@ -127,5 +128,82 @@ extension ShareStateResponse {
             }
             results.append(result)
         }
+    }
+}
+
+extension ShareStatePartitionResult {
+    /// Most calls return nothing.
+    package mutating func fill(_ reply: ShareStateReply) {}
+
+    fileprivate init(_ partition: Int32, _ reply: ShareStateReply) {
+        self.init()
+        self.partition = partition
+        if case .refused(let code, let reason) = reply { (errorCode, errorMessage) = (code, reason) } else { fill(reply) }
+    }
+}
+
+// MARK: What each request asks of a coordinator
+
+extension InitializeShareGroupStateRequest.PartitionData: ShareStateQuestion {
+    package func decide(
+        _ core: inout ShareStateCoordinator, _ key: SharePartitionKey, topicExists: Bool, _ token: ShareStateToken, _ moment: Moment
+    ) -> ShareStateResult {
+        core.initialize(
+            key, stateEpoch: stateEpoch, startOffset: startOffset.ifNotNegative, topicExists: topicExists, token, moment)
+    }
+}
+
+extension ReadShareGroupStateRequest.PartitionData: ShareStateQuestion {
+    package func decide(
+        _ core: inout ShareStateCoordinator, _ key: SharePartitionKey, topicExists: Bool, _ token: ShareStateToken, _ moment: Moment
+    ) -> ShareStateResult { core.read(key, leaderEpoch: leaderEpoch, topicExists: topicExists, token, moment) }
+}
+
+extension ReadShareGroupStateResponse.PartitionResult: ShareStatePartitionResult {
+    package mutating func fill(_ reply: ShareStateReply) {
+        guard case .state(let state) = reply else { return }
+        stateEpoch = state.stateEpoch
+        startOffset = state.startOffset ?? -1
+        stateBatches = state.batches.map { ReadShareGroupStateResponse.StateBatch($0) }
+    }
+}
+
+extension WriteShareGroupStateRequest.PartitionData: ShareStateQuestion {
+    package func decide(
+        _ core: inout ShareStateCoordinator, _ key: SharePartitionKey, topicExists: Bool, _ token: ShareStateToken, _ moment: Moment
+    ) -> ShareStateResult {
+        let batches = stateBatches.compactMap { ShareStateBatch($0) }
+        guard batches.count == stateBatches.count else {
+            var result = ShareStateResult()
+            result.answer(
+                token, .refused(.invalidRequest, reason: "A range of records has wrong offsets or a state that is not stored."))
+            return result
+        }
+        let change = ShareStateChange(
+            stateEpoch: stateEpoch, leaderEpoch: leaderEpoch, startOffset: startOffset.ifNotNegative,
+            completeCount: deliveryCompleteCount.ifNotNegative, batches: batches)
+        return core.write(change, key, topicExists: topicExists, token, moment)
+    }
+}
+
+extension DeleteShareGroupStateRequest.PartitionData: ShareStateQuestion {
+    package func decide(
+        _ core: inout ShareStateCoordinator, _ key: SharePartitionKey, topicExists: Bool, _ token: ShareStateToken, _ moment: Moment
+    ) -> ShareStateResult { core.delete(key, topicExists: topicExists, token, moment) }
+}
+
+extension ReadShareGroupStateSummaryRequest.PartitionData: ShareStateQuestion {
+    package func decide(
+        _ core: inout ShareStateCoordinator, _ key: SharePartitionKey, topicExists: Bool, _ token: ShareStateToken, _ moment: Moment
+    ) -> ShareStateResult { core.summarize(key, topicExists: topicExists, token) }
+}
+
+extension ReadShareGroupStateSummaryResponse.PartitionResult: ShareStatePartitionResult {
+    package mutating func fill(_ reply: ShareStateReply) {
+        guard case .summary(let stored) = reply else { return }
+        stateEpoch = stored?.stateEpoch ?? 0
+        leaderEpoch = stored?.leaderEpoch ?? 0
+        startOffset = stored?.startOffset ?? -1
+        deliveryCompleteCount = stored?.completeCount ?? -1
     }
 }

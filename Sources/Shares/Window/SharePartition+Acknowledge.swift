@@ -1,6 +1,7 @@
-// What members say of their records, and what becomes of a record whose member says nothing.
+// What members say of their records, how it is written, and what becomes of the records when it is stored or not. One write is in flight at a
+// time; changes that come meanwhile share the next one.
 
-package import Basics
+import Basics
 package import Coordination
 
 /// The acknowledgement of a range of records.
@@ -22,6 +23,19 @@ package enum ShareAcknowledgeError: Error, Hashable, Sendable {
     /// The member does not have the record, or has said something of it already.
     case notHeld(Int64)
     case renewalIsOff
+}
+
+/// A change of the stored state.
+package struct ShareWrite: Hashable, Sendable {
+    package var startOffset: Int64
+    /// Records from `startOffset` on that are done.
+    package var completeCount: Int32
+    /// The changed records from `startOffset` on.
+    package var batches: [ShareStateBatch]
+
+    package init(startOffset: Int64, completeCount: Int32, batches: [ShareStateBatch]) {
+        (self.startOffset, self.completeCount, self.batches) = (startOffset, completeCount, batches)
+    }
 }
 
 extension SharePartition {
@@ -68,85 +82,73 @@ extension SharePartition {
         }
     }
 
-    // MARK: Time
+    // MARK: Writes
 
-    package struct GivenUp: Hashable, Sendable {
-        package var range: ClosedRange<Int64>
-        package var cause: DeadLetterCause
-        package var deliveryCount: Int16
-    }
-
-    /// What a call changed for members that wait.
-    package struct Returned: Hashable, Sendable {
-        /// Records whose members have lost them.
-        package var lostCount = 0
-        /// Whether records have become available.
-        package var isDeliverable = false
-        /// Records that are stored as given up, and have no dead letters.
-        package var givenUp: [GivenUp] = []
-
-        package init(isDeliverable: Bool = false) { self.isDeliverable = isDeliverable }
-    }
-
-    /// Takes the records back whose locks have ended, ends the delays that are over, and gives up the records that have expired.
-    package mutating func expire(_ moment: Moment) -> Returned {
-        var returned = Returned()
-        guard runs.deadline <= moment.now else { return returned }
-        let (settings, wasFull) = (settings, room == 0)
-        var hasChanged = false
-        runs.changeAll(dueAt: moment.now) { run in
-            if run.condition.isHeld { settings.takeBack(&run, moment, &returned) }
-            if run.condition.state == .available, run.condition.expiry <= moment.now { settings.giveUp(&run.condition, .expired) }
-            if run.condition.isDelayed, run.condition.notBefore <= moment.now { run.condition.notBefore = .none }
-            returned.isDeliverable = returned.isDeliverable || run.condition.isDeliverable
-            hasChanged = hasChanged || run.condition.storage == .changed
-        }
-        needsWrite = needsWrite || hasChanged
-        if wasFull, room > 0 { returned.isDeliverable = true }
-        return returned
-    }
-
-    /// Takes back all that `holder` has. A holder is a member on one connection.
-    package mutating func release(_ holder: Int32, _ moment: Moment) -> Returned {
-        var returned = Returned()
+    /// Returns the next write, if there is a reason for one and none is in flight. `finishWrite` must follow.
+    package mutating func beginWrite(_ moment: Moment) -> ShareWrite? {
+        guard needsWrite, !isWriting else { return nil }
+        (needsWrite, writeSettings) = (false, settings)
+        var write = ShareWrite(startOffset: startOffset, completeCount: 0, batches: [])
+        var completeCount = counts.complete
         let settings = settings
-        runs.changeAll(.acquired) { run in
-            guard run.condition.holder == holder else { return }
-            // If an acknowledgement cannot be stored, the record has no holder to go back to.
-            if run.condition.isHeld { settings.takeBack(&run, moment, &returned) } else { run.condition.lockEnd = moment.now }
+        while let run = runs.run(from: write.startOffset), settings.outcome(of: run.condition).state.isFinal {
+            write.startOffset = run.last + 1
+            completeCount -= run.count
         }
-        needsWrite = needsWrite || returned.lostCount > 0
-        return returned
+        runs.changeAll(.changed) { run in
+            let outcome = settings.outcome(of: run.condition)
+            if outcome.state.isFinal, !run.condition.state.isFinal { completeCount += run.count }
+            if run.first >= write.startOffset { write.add(run, outcome, moment) }
+            run.condition.storage = .inWrite
+        }
+        precondition((startOffset...endOffset).contains(write.startOffset), "a write moves the start within the window")
+        write.completeCount = Int32(clamping: completeCount)
+        return write
     }
 
-    /// When `expire` has something to do; nil if nothing waits for a time.
-    package var nextDeadline: Instant? { runs.deadline == .distantFuture ? nil : runs.deadline }
+    /// Makes the driver write, even if nothing has changed: a stored write proves that no other leader has read the state.
+    package mutating func requestWrite() { needsWrite = true }
+
+    /// Ends the write in flight. If it failed, records that were acknowledged stay with their members, and other changes come
+    /// with the next write. Returns what members that wait can get.
+    package mutating func finishWrite(isStored: Bool, _ moment: Moment) -> Returned {
+        var (returned, hasMore) = (Returned(), needsWrite || (!isStored && !hasStoredStart))
+        let wasFull = room == 0
+        let settings = writeSettings ?? settings
+        writeSettings = nil
+        runs.changeAll(.inWrite) { run in
+            if isStored {
+                run.condition = settings.outcome(of: run.condition)
+                run.condition.storage = .stored
+                if run.condition.state == .archived, let cause = run.condition.cause {
+                    returned.givenUp.append(
+                        GivenUp(range: run.first...run.last, cause: cause, deliveryCount: run.condition.deliveryCount))
+                }
+                if run.condition.state.isFinal { run.condition.finish() }
+                returned.isDeliverable = returned.isDeliverable || run.condition.isDeliverable
+            } else if run.condition.state == .acquired {
+                if run.condition.acknowledgeType == .accept { run.condition.wasAccepted = true }
+                run.condition.acknowledgeType = nil
+                run.condition.notBefore = .none
+                run.condition.storage = .stored
+            } else {
+                run.condition.storage = .changed
+                hasMore = true
+            }
+        }
+        needsWrite = hasMore
+        if isStored, !hasStoredStart { (hasStoredStart, returned.isDeliverable) = (true, true) }
+        // A record that is done makes room in the window, and the next record with its key can be delivered.
+        if isStored, settings.needsTraits || (wasFull && room > 0) { returned.isDeliverable = true }
+        if isStored { removeFinished() }
+        // Locks and delays may have ended while the write was in flight.
+        let due = expire(moment)
+        (returned.lostCount, returned.isDeliverable) = (due.lostCount, returned.isDeliverable || due.isDeliverable)
+        return returned
+    }
 }
 
 extension ShareSettings {
-    /// Takes records from their holder, as if it had released them.
-    fileprivate func takeBack(_ run: inout ShareRun, _ moment: Moment, _ returned: inout SharePartition.Returned) {
-        run.condition.acknowledgeType = .release
-        delay(&run.condition, seed: run.first, moment)
-        run.condition = outcome(of: run.condition)
-        run.condition.storage = .changed
-        returned.lostCount += run.count
-        returned.isDeliverable = returned.isDeliverable || run.condition.isDeliverable
-    }
-
-    /// Gives up a record that no member has.
-    func giveUp(_ condition: inout ShareCondition, _ cause: DeadLetterCause) {
-        condition.archive()
-        condition.cause = cause
-        if hasDeadLetters { condition.state = .archiving }
-    }
-
-    /// Sets when the record may be delivered again.
-    fileprivate func delay(_ condition: inout ShareCondition, seed: Int64, _ moment: Moment) {
-        let delay = retry.delay(afterDelivery: condition.deliveryCount, seed: seed)
-        condition.notBefore = delay > .zero ? moment.now + delay : .none
-    }
-
     /// Returns the condition of a record when the acknowledgement of it is stored.
     func outcome(of condition: ShareCondition) -> ShareCondition {
         guard condition.state == .acquired, let type = condition.acknowledgeType else { return condition }
@@ -168,5 +170,24 @@ extension ShareSettings {
             if isSuspect(after: outcome.failureCount) { outcome.companionCount = condition.companionCount }
         }
         return outcome
+    }
+}
+
+extension ShareWrite {
+    fileprivate mutating func add(_ run: ShareRun, _ outcome: ShareCondition, _ moment: Moment) {
+        var notBefore: Timestamp?
+        if outcome.isDelayed, outcome.notBefore > moment.now {
+            notBefore = Timestamp(milliseconds: moment.wallClock.milliseconds + (outcome.notBefore - moment.now).wholeMilliseconds)
+        }
+        var batch = ShareStateBatch(
+            first: run.first, last: run.last, state: outcome.state, deliveryCount: outcome.deliveryCount, notBefore: notBefore)
+        // Acquired is never stored: a later leader finds the record as it was before.
+        if outcome.state == .acquired { (batch.state, batch.deliveryCount) = (.available, outcome.deliveryCount - 1) }
+        if outcome.state == .archiving, outcome.cause == .expired || outcome.cause == .overflow { batch.cause = outcome.cause }
+        if let last = batches.last, last.last + 1 == batch.first, last.isLike(batch) {
+            batches[batches.count - 1].last = batch.last
+        } else {
+            batches.append(batch)
+        }
     }
 }
