@@ -34,6 +34,7 @@ final class AmqpHost {
     let producerIds: ProducerIds
     let batches = BatchRoom()
     private(set) lazy var writer = DefinitionWriter(self)
+    private(set) lazy var linger = Linger(self)
     private(set) lazy var mailroom = Mailroom(self)
     private(set) lazy var leaders = QueueLeaders(self)
     private(set) lazy var surveys = Surveys(self)
@@ -100,11 +101,12 @@ final class AmqpHost {
 
     // MARK: Steps
 
-    /// Has `step` run at the end of this turn of the loop.
+    /// Has `step` run behind all that is in the mailbox: one sync may have finished the batches of many queues.
     func wake() {
         guard !willStep, !isClosed else { return }
         willStep = true
-        loop.runNext { self.step() }
+        let host = Confined(self, to: loop)
+        loop.post { host.value.step() }
     }
 
     /// Runs `action` after `delay`, unless the node has stopped by then.
@@ -132,10 +134,8 @@ final class AmqpHost {
         }
         for client in exchange(&dirty, with: []) { client.flush() }
         mailroom.flush()
-        willStep = hasWork
-        guard willStep else { return }
-        let host = Confined(self, to: loop)
-        loop.post { host.value.step() }
+        willStep = false
+        if hasWork { wake() }
     }
 
     private func read(_ letter: Letter, from sender: NodeId) {
@@ -204,6 +204,7 @@ final class AmqpHost {
         for (_, client) in clients.sorted(by: { $0.key < $1.key }) { client.end() }
         writer.close()
         surveys.close()
+        linger.finish()
         (handles, dueHandles, dirty, postponed) = ([:], [], [], [])
     }
 
@@ -273,11 +274,12 @@ final class AmqpHost {
     }
 
     /// Puts a message into queues. `then` gets the worst that has become of it, perhaps at once.
-    func publish(_ message: Message, to queues: [QueueDefinition], then: @escaping (Fate) -> Void) {
-        guard queues.count > 1 else { return queues.isEmpty ? then(.stored) : handle(of: queues[0]).publish(message, then: then) }
+    func publish(_ message: Message, to queues: [QueueDefinition], mayWait: Bool = false, then: @escaping (Fate) -> Void) {
+        guard !queues.isEmpty else { return then(.stored) }
+        guard queues.count > 1 else { return handle(of: queues[0]).publish(message, mayWait: mayWait, then: then) }
         var (remaining, worst) = (queues.count, Fate.stored)
         for queue in queues {
-            handle(of: queue).publish(message) { fate in
+            handle(of: queue).publish(message, mayWait: mayWait) { fate in
                 (remaining, worst) = (remaining - 1, max(worst, fate))
                 if remaining == 0 { then(worst) }
             }
@@ -285,8 +287,8 @@ final class AmqpHost {
     }
 
     /// Puts a message into its queues, and lets it wait at its delayed exchanges.
-    func publish(_ message: Message, by route: Route, then: @escaping (Fate) -> Void) {
-        guard !route.waits.isEmpty else { return publish(message, to: route.queues, then: then) }
+    func publish(_ message: Message, by route: Route, mayWait: Bool = false, then: @escaping (Fate) -> Void) {
+        guard !route.waits.isEmpty else { return publish(message, to: route.queues, mayWait: mayWait, then: then) }
         var (remaining, worst) = (route.waits.count + 1, Fate.stored)
         let finish = { (fate: Fate) in
             (remaining, worst) = (remaining - 1, max(worst, fate))

@@ -105,6 +105,7 @@ let tuningKeys = """
     martlet.amqp.default.vhost | string | / | | r | works | A virtual host of AMQP that exists beside /, though nobody has added it.
     martlet.amqp.guest.remote | bool | false | | r | works | Whether the user guest of AMQP may log in from other machines.
     martlet.amqp.consumer.timeout.ms | long | 1800000 | 0.. | r | works | For how long a channel of AMQP may hold a message before it is closed; 0 is for ever.
+    martlet.amqp.linger.ms | int | 40 | 0..1000 | r | works | For how long at most the messages of a fast stream of AMQP publishes wait for further ones, to share a write and a sync.
     martlet.amqp.queues.max.bytes | long | 0 | 0.. | r | works | The memory for messages in temporary AMQP queues and open transactions, at which publishers wait; 0 is an eighth of what the node may use.
     martlet.management.listener | string | http://127.0.0.1:15672 | | r | works | The address of RabbitMQ's management API, http://HOST:PORT; without a value there is none. A node without AMQP listeners has it only if it is set.
     martlet.console | string | local | local,all,off | r | works | Where people get the console: local for an admin listener on this machine's own address alone, all for any address, off for nowhere.

@@ -10,6 +10,8 @@ struct RoutedMessage {
     let message: Message
     let isMandatory: Bool
     let route: Route
+    /// It is a request or a reply.
+    let isAwaited: Bool
 
     /// What counts while it waits for a commit.
     var weight: Int { message.weight + (route.queues.count + route.waits.count) * 104 }
@@ -74,7 +76,8 @@ extension AmqpChannel {
         }
         let (tag, byteCount) = (mode == .confirming ? confirms.add() : nil, command.byteCount)
         client.beginPublish(byteCount)
-        enqueue(routed) { [self] fate in
+        let mayWait = pace.admits(at: host.loop.now, isEarly: openCount > 0, lastWait: host.linger.lastWait)
+        enqueue(routed, mayWait: mayWait && !routed.isAwaited) { [self] fate in
             client.finishPublish(byteCount)
             if tag != nil { host.count(.confirmed) }
             if let tag, confirms.finish(tag, isStored: fate == .stored) { client.confirmSoon(self) }
@@ -114,7 +117,8 @@ extension AmqpChannel {
             if !hidden.isEmpty { properties.headers?["BCC"] = nil }
             return RoutedMessage(
                 message: Message(exchange: name, keys: keys, properties, body: body), isMandatory: publication.isMandatory,
-                route: virtualHost.route(from: name, keys + hidden, given, steps: &host.routingSteps))
+                route: virtualHost.route(from: name, keys + hidden, given, steps: &host.routingSteps),
+                isAwaited: given[.replyTo] != nil || given[.correlationId] != nil)
         }
     }
 
@@ -153,7 +157,7 @@ extension AmqpChannel {
     }
 
     /// `then` gets the worst fate that the message has in its queues; the others keep it.
-    private func enqueue(_ routed: RoutedMessage, then: @escaping (Fate) -> Void) {
+    private func enqueue(_ routed: RoutedMessage, mayWait: Bool = false, then: @escaping (Fate) -> Void) {
         let message = routed.message
         if routed.route.isEmpty, message.exchange.isEmpty, let node = replyBroker(message.keys[0]) {
             if host.mailroom.hasRoom(for: node) {
@@ -169,7 +173,7 @@ extension AmqpChannel {
             }
         }
         openCount += 1
-        host.publish(message, by: routed.route) { [self] fate in
+        host.publish(message, by: routed.route, mayWait: mayWait) { [self] fate in
             then(fate)
             openCount -= 1
             if openCount == 0 { for waiter in exchange(&onPublished, with: []) { waiter() } }

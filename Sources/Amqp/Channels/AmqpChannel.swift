@@ -27,6 +27,7 @@ final class AmqpChannel {
     let virtualHost: VirtualHost
     var mode = Mode.plain
     var confirms = Confirms()
+    var pace = Pace()
     var published = Meter()
     var delivered = Meter()
     /// Publishes that do not have their fates, and who waits until there is none.
@@ -173,7 +174,10 @@ final class AmqpChannel {
             host.loop.cancel(timer)
             then(true)
         }
-        if openCount > 0 { onPublished.append(finish) }
+        if openCount > 0 {
+            onPublished.append(finish)
+            host.linger.finish()
+        }
         for handle in handles { handle.ask(.flush, within: time + .seconds(1)) { _ in finish() } }
     }
 

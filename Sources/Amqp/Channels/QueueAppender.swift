@@ -48,7 +48,7 @@ final class BatchRoom {
 
 final class QueueAppender {
     /// A batch takes further messages while they weigh less.
-    private static let batchWeight = 256 << 10
+    static let batchWeight = 256 << 10
 
     private typealias Item = (message: Message, then: (Fate) -> Void)
 
@@ -74,6 +74,8 @@ final class QueueAppender {
     private var lastProgress = Instant.distantFuture
     private(set) var addedCount = 0
     private(set) var finishedCount = 0
+    /// So many of the added messages may not wait for further ones (`Linger`).
+    private var urgentCount = 0
     /// The leader cannot store the batch now.
     private(set) var isStalled = false
 
@@ -88,6 +90,9 @@ final class QueueAppender {
         addedCount += 1
     }
 
+    /// The messages so far leave as soon as they can.
+    func hurry() { urgentCount = addedCount }
+
     /// No answer will come for the batch in flight.
     func recall() {
         guard let sent = flight, let receiver = sent.receiver else { return }
@@ -96,7 +101,8 @@ final class QueueAppender {
     }
 
     func flush() {
-        guard hasMessages, let leader = handle.leader, !isPausing, flight?.receiver == nil else { return }
+        guard flight != nil || finishedCount < urgentCount else { return }
+        guard let leader = handle.leader, !isPausing, flight?.receiver == nil else { return }
         guard handle.queue.home != nil || producerId != nil else { return fetchProducerId() }
         guard host.batches.hasRoom(for: leader, else: handle) else { return }
         var next = flight ?? Flight(number: host.nextSerial(), items: takeBatch())

@@ -51,6 +51,8 @@ final class QueueHandle {
     private(set) var isGone = false
     /// `BatchRoom` has it in its list.
     var waitsForRoom = false
+    /// `Linger` has it in its round.
+    var isLingering = false
 
     /// The consumers of a stream hold the same offsets.
     private struct HoldKey: Hashable {
@@ -65,10 +67,20 @@ final class QueueHandle {
 
     // MARK: For channels
 
-    func publish(_ message: Message, then: @escaping (Fate) -> Void) {
+    func publish(_ message: Message, mayWait: Bool, then: @escaping (Fate) -> Void) {
         // A queue that is deleted meanwhile counts as done.
         guard !isGone else { return then(.stored) }
         appender.add(message, then: then)
+        // A temporary queue has neither a write nor a sync to share, and one with a limit may have no room for a whole round.
+        if mayWait, queue.home == nil, queue.settings.countMax == .max, queue.settings.bytesMax == .max {
+            host.linger.add(message, of: self)
+        } else {
+            hurry()
+        }
+    }
+
+    func hurry() {
+        appender.hurry()
         markDue()
     }
 
@@ -82,7 +94,7 @@ final class QueueHandle {
             }
         asks.append(
             Ask(number: host.nextSerial(), question: question, position: position, deadline: host.loop.now + time, then: then))
-        markDue()
+        hurry()
     }
 
     /// The leader has accepted the consumer.
