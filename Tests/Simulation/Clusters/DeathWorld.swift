@@ -4,6 +4,7 @@
 // D2   who lives is not fenced before its session ends, though nothing that it sends arrives
 // D3   a record that was acknowledged is there
 // D4   a process that is started anew at once serves soon, though its predecessor may count as alive
+// D5   a leader gives no records to a reader that knows it in another epoch (KIP-320)
 
 import Basics
 import Broker
@@ -13,6 +14,7 @@ import ClusterImage
 import Environment
 import Log
 import Replication
+import WireProtocol
 
 /// One world of this kind.
 package final class DeathWorld {
@@ -91,6 +93,7 @@ package final class DeathWorld {
         guard oracle.violations.isEmpty else { return }
         guard writesEverywhere(within: 30) else { return oracle.violate("no records are taken any more") }
         compare()
+        readInOtherEpochs()
     }
 
     // MARK: Records
@@ -189,6 +192,26 @@ package final class DeathWorld {
             }
             guard world.run(seconds: 5, until: { self.leader(of: partition)?.highWatermark.rawValue ?? 0 > offset }) else {
                 return oracle.violate("D3 partition \(partition) does not commit \(offset), which was acknowledged")
+            }
+        }
+    }
+
+    private func readInOtherEpochs() {
+        for partition in 0..<Int32(DeathWorld.partitionCount) {
+            guard let replica = leader(of: partition), let epoch = replica.leaderEpoch?.rawValue,
+                let node = nodes.first(where: { $0.broker?.partitions.contains { $0 === replica } ?? false })
+            else { continue }
+            // -1 says that the reader knows no epoch.
+            for known in [epoch - 1, epoch + 1000] where known >= 0 {
+                let wanted = FetchRequest.FetchPartition {
+                    ($0.partition, $0.currentLeaderEpoch, $0.partitionMaxBytes) = (partition, known, 1000)
+                }
+                let topic = FetchRequest.FetchTopic { ($0.topic, $0.partitions) = (DeathWorld.topic, [wanted]) }
+                let request = FetchRequest { ($0.replicaId, $0.maxBytes, $0.topics) = (-1, 1000, [topic]) }
+                let reader = Peer("reader", world, internet, to: SocketAddress(host: node.name, port: 9092))
+                if reader.ask(request, version: 11, in: world)?.responses.first?.partitions.first?.errorCode == ErrorCode.none {
+                    oracle.violate("D5 partition \(partition) has the epoch \(epoch), and serves a reader of \(known)")
+                }
             }
         }
     }
