@@ -91,6 +91,10 @@ final class NodeLifecycle {
     /// For the next heartbeat alone.
     private var load: BalanceLoads.Load?
     private var lastRegistrationError: String?
+    /// The end of the last session that a controller has granted; nil before the first.
+    private var grantedEnd: Instant?
+    /// Sessions count again from then on.
+    private var doubtEnd = Instant(nanoseconds: .min)
 
     init(
         controllerClient: ControllerClient, loop: any EventLoop, node: NodeConfiguration, description: RegistrationInfo,
@@ -275,7 +279,7 @@ final class NodeLifecycle {
             }
             self.setHeartbeat(.idle)
             if case .success(let response) = result, !response.errorCode.isError {
-                self.onSession(response.isFenced ? Instant(nanoseconds: .min) : sent + self.sessionTimeout)
+                if response.isFenced { self.loseSession() } else { self.renewSession(until: sent + self.sessionTimeout) }
             }
             self.handleHeartbeatResponse(result)
             // The response may have ended the registration, or a broker that serves from now on may have sent a heartbeat.
@@ -286,6 +290,18 @@ final class NodeLifecycle {
     }
 
     private var sessionTimeout: Duration { .milliseconds(node.int("broker.session.timeout.ms")) }
+
+    /// A broker whose session has run out may have been fenced, and be unfenced by this very heartbeat. It then still leads in its own
+    /// metadata what others have taken over. So it gets the time of a session to catch up, in which it counts as having none.
+    private func renewSession(until end: Instant) {
+        if let former = exchange(&grantedEnd, with: end), former <= loop.now { doubtEnd = loop.now + sessionTimeout }
+        if loop.now >= doubtEnd { onSession(end) }
+    }
+
+    private func loseSession() {
+        if grantedEnd != nil { grantedEnd = loop.now }
+        onSession(Instant(nanoseconds: .min))
+    }
 
     /// The part of the session that is left for certain while the active controller is in this process. If that has lost the other
     /// controllers, these may have elected another one for as long as it takes the leader of a quorum to resign.
@@ -299,7 +315,7 @@ final class NodeLifecycle {
             guard case .registered(let registration) = self.state else { return }
             self.setHeartbeat(.idle)
             if !registration.isFenced, self.controllerClient.hasUnfenced(self.description.id) {
-                self.onSession(self.loop.now + self.ownSession(interval))
+                self.renewSession(until: self.loop.now + self.ownSession(interval))
                 self.scheduleHeartbeat(at: self.loop.now + interval, every: interval)
             } else {
                 self.sendHeartbeat()

@@ -58,6 +58,9 @@ package final class LocalShareGroups {
     private(set) lazy var kept = KeptWindows(self)
     /// Only the loop of the queues has one.
     package var otherProtocol: (any QueueProtocol)?
+    /// A stored write that took longer proves nothing: its response may have waited for this broker, and another one may lead by now.
+    private(set) lazy var confirmationAgeMax = Duration.milliseconds(
+        min(5000, context.node.configuration.int("broker.session.timeout.ms") * 2 / 3))
     var counters = ShareCounters()
     var losses = ShareLosses()
     /// The size of a stored state, at most; nil while there is no topic for them.

@@ -68,8 +68,6 @@ final class SharePartitionLeader {
     private static let retryDelayMin = Duration.milliseconds(100)
     private static let retryDelayMax = Duration.seconds(10)
     private static let confirmationTime = Duration.seconds(1)
-    /// A stored write that took longer proves nothing: its response may have waited for a way to this broker.
-    private static let confirmationAgeMax = Duration.seconds(5)
 
     init(_ group: LocalShareGroup, _ key: TopicIdPartition, _ replica: Partition, _ leaderEpoch: LeaderEpoch) {
         (self.group, self.key, self.replica, self.leaderEpoch) = (group, key, replica, leaderEpoch)
@@ -291,7 +289,7 @@ final class SharePartitionLeader {
         if code == .none {
             writeRetry = SharePartitionLeader.retryDelayMin
             confirmedUntil = min(
-                loop.now + SharePartitionLeader.confirmationTime, lastWrite + SharePartitionLeader.confirmationAgeMax)
+                loop.now + SharePartitionLeader.confirmationTime, lastWrite + group.localGroups.confirmationAgeMax)
             if !wasConfirmed { group.serveParked() }
         } else {
             context.logger.warning(

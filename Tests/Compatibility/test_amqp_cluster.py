@@ -318,6 +318,27 @@ def test_the_consumer_of_a_stream_goes_on_with_a_new_leader(cluster):
     assert [delivery.properties.headers["x-stream-offset"] for delivery in reader.got] == list(range(15))
 
 
+def test_a_leader_that_has_stood_still_delivers_nothing_that_its_successor_has(cluster):
+    leader, other, _ = cluster.declare("overslept")
+    channel = cluster.channel(other)
+    publish(channel, "overslept", numbers(3))
+    sleeper = Consumer(cluster.channel(leader), "overslept", prefetch=1)
+    assert sleeper.bodies(1) == ["0"]
+    pause(leader.process)
+    try:
+        successor = Consumer(cluster.channel(other), "overslept")
+        assert successor.bodies(3) == numbers(3)
+        successor.acknowledge()
+        successor.channel.close()
+        # Its first heartbeat unfences the leader, perhaps before it has the metadata that names its successor.
+        sleeper.acknowledge()
+    finally:
+        go_on(leader.process)
+    cluster.settle()
+    publish(channel, "overslept", ["end"])
+    assert sleeper.bodies(2) == ["0", "end"]
+
+
 class Storm:
     """Publishers and workers that connect again whatever happens, and what they have seen. No body is published twice."""
 
@@ -488,7 +509,7 @@ def test_a_storm_loses_nothing_and_repeats_nothing_in_secret(tmp_path):
             storm.recover()
         storm.finish()
         print(f"{len(storm.confirmed)} confirmed, {len(storm.deliveries)} deliveries; {dict(storm.mishaps)}")
-        assert storm.faults() == {}
+        assert not (faults := storm.faults()), str(faults)
     finally:
         if storm:
             storm.is_publishing = storm.is_working = False

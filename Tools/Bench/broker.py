@@ -100,7 +100,7 @@ def scale(kind):
 
 
 def beside_reader(server, rate):
-    """The p99 of small produces at 1,000/s on one connection, while another reads 400 MB again and again; `rate` 0 is full speed."""
+    """The p99 of small produces at 1,000/s, while another connection reads 400 MB again and again; `rate` 0 is full speed."""
     is_over = threading.Event()
 
     def read():
