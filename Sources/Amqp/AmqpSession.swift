@@ -18,7 +18,7 @@ final class AmqpSession: Session {
     private static let closeTimeout = Duration.seconds(3)
     private static let unhandledMax = 1 << 20
     /// The host learns of sent bytes in steps of this size.
-    private static let sentStep = 256 << 10
+    private static let sentStep = 64 << 10
 
     private enum State {
         /// Has these bytes of the protocol header.

@@ -124,9 +124,11 @@ def processes(folder):
     return found
 
 
-def turn(side):
-    """For each case: messages a second, CPU microseconds for each, MiB, and p99 of confirms."""
-    port, results = free_port(), {}
+def turn(side, count, rate):
+    """Of a new broker: messages a second, CPU microseconds for each, MiB, and p99 of confirms."""
+    port, names = free_port(), [f"q{number}" for number in range(count)]
+    # The disk has finished with the folder of the last turn.
+    os.sync()
     with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as folder:
         process = start(side, folder, port)
         try:
@@ -138,29 +140,25 @@ def turn(side):
                     assert process.poll() is None, f"{side} has ended"
                     time.sleep(0.1)
             broker = max(processes(folder), key=resident)
-            for count, rate in CASES:
-                names = [f"q{count}.{number}" for number in range(count)]
-                load(port, names, rate, 1)
-                before = used(broker)
-                sent, waits = load(port, names, rate, SECONDS)
-                results[count, rate] = [sent / SECONDS, (used(broker) - before) * 1e6 / sent, *resident(broker),
-                                        statistics.quantiles(waits, n=100)[98]]
+            load(port, names, rate, 1)
+            before = used(broker)
+            sent, waits = load(port, names, rate, SECONDS)
+            return [sent / SECONDS, (used(broker) - before) * 1e6 / sent, *resident(broker), statistics.quantiles(waits, n=100)[98]]
         finally:
             for each in processes(folder):
                 os.kill(each, signal.SIGKILL)
             process.wait()
-    return results
 
 
 def measure():
     sides = ["RabbitMQ", "Martlet"] if RABBITMQ else ["Martlet"]
-    turns = [{side: turn(side) for side in sides} for _ in range(ROUNDS)]
     print("| | messages/s | CPU µs a message | MiB resident | MiB of these without files | p99 of confirms, ms |")
     print("| --- |" + " ---: |" * 5)
     for count, rate in CASES:
+        rounds = [{side: turn(side, count, rate) for side in sides} for _ in range(ROUNDS)]
         for side in sides:
-            columns = zip(*(each[side][count, rate] for each in turns), strict=True)
-            cells = [f"{statistics.median(column):,.0f}" for column in columns]
+            speed, *others = map(statistics.median, zip(*(each[side] for each in rounds), strict=True))
+            cells = [f"{speed:,.0f}", *(f"{other:.1f}" for other in others)]
             print(f"| {side}, {count} queue{'s' * (count > 1)} | {' | '.join(cells)} |", flush=True)
 
 

@@ -59,11 +59,11 @@ struct ClientOutput: Sendable {
 
 final class AmqpClient {
     /// Unsent bytes at which leaders get no more credit.
-    private static let deliveredMax = 1 << 20
+    private static let deliveredMax = 256 << 10
     /// Unsent bytes at which commands wait. Deliveries alone hardly reach it, so that a client which writes before it reads goes on.
     private static let unsentMax = 2 * CommandAssembler.bodyMax + (8 << 20)
     /// Leaders get credit in steps of this size.
-    private static let creditStep = 256 << 10
+    private static let creditStep = 64 << 10
     /// Shorter frames are copied together, since each piece costs some 150 bytes of its own.
     private static let pieceMin = 4096
     private static let allowedMax = 1000

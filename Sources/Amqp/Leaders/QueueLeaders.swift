@@ -78,7 +78,7 @@ final class QueueLeaders {
     /// A delivery may look at all consumers of its queue.
     static let consumersMax = 10_000
     /// Bytes that this broker has sent for a client, and that the client has not read, at which its consumers get nothing more.
-    private static let unreadMax = 1 << 20
+    private static let unreadMax = 256 << 10
 
     private struct ClientKey: Hashable {
         let node: NodeId
@@ -99,10 +99,12 @@ final class QueueLeaders {
     private var starved: [ClientKey: Set<Uuid>] = [:]
     /// These queues take turns in being first, or one of them could use up all room of the client.
     private var refillCount = 0
-    /// Bytes of the chunks of all logs.
+    /// Bytes of the chunks of all logs, and the logs that have had some in the last second.
     var cachedCount = 0
+    var cachingCount = 0
+    let stores: StoreRound
 
-    init(_ host: AmqpHost) { self.host = host }
+    init(_ host: AmqpHost) { (self.host, stores) = (host, StoreRound(host)) }
 
     var hasWork: Bool { !due.isEmpty }
 
@@ -174,7 +176,10 @@ final class QueueLeaders {
         leader.close()
     }
 
-    func closeAll() { for id in leaders.keys.sorted() { close(id) } }
+    func closeAll() {
+        for id in leaders.keys.sorted() { close(id) }
+        stores.close()
+    }
 
     // MARK: Figures
 

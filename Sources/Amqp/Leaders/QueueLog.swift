@@ -16,6 +16,9 @@ final class QueueLog {
     /// Chunks that a log keeps for further reads, and the bytes of those of all logs.
     private static let chunksMax = 4
     private static let cachedMax = 32 << 20
+    /// The bytes of one read. Those from memory cost little each, so that all logs in use share `readsTogether` for them.
+    private static let readSizes = (16 << 10)...(128 << 10)
+    private static let readsTogether = 1 << 20
 
     let replica: Partition
     let epoch: LeaderEpoch
@@ -55,9 +58,11 @@ final class QueueLog {
 
     /// Consumers that keep up get a batch without a read of the log. The append has written offset and time into it, unless it was there.
     private func keepIfNext(_ bytes: ByteSlice, at base: Offset) {
-        guard chunks.last?.range.upperBound == base.rawValue, !hasEnded, bytes.count <= Chunk.bytesMax, base > .zero,
+        guard let last = chunks.last?.range, last.upperBound == base.rawValue, last.contains(lastAsked), !hasEnded,
+            bytes.count <= QueueLog.readSizes.upperBound, base > .zero,
             // It may be a part of much larger mail.
-            let batch = RecordBatch(ByteSlice(bytes.array)), batch.header.baseOffset == base, let chunk = try? Chunk(batch)
+            let batch = RecordBatch(bytes.count == bytes.memory.capacity ? bytes : ByteSlice(bytes.array)),
+            batch.header.baseOffset == base, let chunk = try? Chunk(batch)
         else { return }
         _ = keep(chunk)
     }
@@ -91,6 +96,12 @@ final class QueueLog {
     /// The message at `offset`, which is below `end`. There is none at ends of transactions, in aborted ones, and before `start`.
     func message(at offset: Int64) -> Lookup {
         guard offset >= start else { return .none }
+        // The consumers of a queue seldom come back to what they have passed.
+        if offset == lastAsked + 1, queue.settings.kind != .stream,
+            let index = chunks.firstIndex(where: { $0.range.upperBound == offset })
+        {
+            host.leaders.cachedCount -= chunks.remove(at: index).byteCount
+        }
         guard let chunk = chunk(at: offset) else { return .later }
         lastAsked = offset
         return chunk.record(at: offset).map {
@@ -107,9 +118,11 @@ final class QueueLog {
         }
         guard !isReading else { return nil }
         let (log, range) = (replica.log, Offset(offset)..<Offset(max(end, offset + 1)))
-        if let chunk = try? Chunk(log, range, .memoryOnly) { return keep(chunk) }
+        let share = QueueLog.readsTogether / max(1, host.leaders.cachingCount)
+        let size = min(max(share, QueueLog.readSizes.lowerBound), QueueLog.readSizes.upperBound)
+        if let chunk = try? Chunk(log, range, bytesMax: size, .memoryOnly) { return keep(chunk) }
         isReading = true
-        host.context.runOnPool({ Result { try Chunk(log, range, .mayBlock) } }, then: finishReading)
+        host.context.runOnPool({ Result { try Chunk(log, range, bytesMax: QueueLog.readSizes.upperBound, .mayBlock) } }, then: finishReading)
         return nil
     }
 
@@ -132,12 +145,6 @@ final class QueueLog {
     }
 
     private func keep(_ chunk: Chunk) -> Chunk {
-        // The consumers of a queue seldom come back to what they have passed.
-        if queue.settings.kind != .stream, let last = chunks.last, last.range.upperBound == lastAsked + 1,
-            chunk.range.contains(lastAsked + 1)
-        {
-            host.leaders.cachedCount -= chunks.removeLast().byteCount
-        }
         if chunks.count >= QueueLog.chunksMax { host.leaders.cachedCount -= chunks.removeFirst().byteCount }
         chunks.append(chunk)
         host.leaders.cachedCount += chunk.byteCount
@@ -148,8 +155,10 @@ final class QueueLog {
     private func forgetLater() {
         guard !isForgetting else { return }
         (isForgetting, wasUsed) = (true, false)
+        host.leaders.cachingCount += 1
         host.after(.seconds(1)) { [self] in
             isForgetting = false
+            host.leaders.cachingCount -= 1
             if wasUsed { forgetLater() } else { forget() }
         }
     }
@@ -167,7 +176,6 @@ final class QueueLog {
 
 /// The records of some batches.
 final class Chunk: Sendable {
-    static let bytesMax = 128 << 10
     /// What a compressed batch of a Kafka client may become.
     private static let expandedMax = 256 << 20
 
@@ -179,9 +187,9 @@ final class Chunk: Sendable {
     let byteCount: Int
 
     /// Reads from the batch with the first offset of `wanted` on.
-    init(_ log: PartitionLog, _ wanted: Range<Offset>, _ wait: DiskAccess) throws {
+    init(_ log: PartitionLog, _ wanted: Range<Offset>, bytesMax: Int, _ wait: DiskAccess) throws {
         let batches = try log.batches(
-            from: wanted.lowerBound, limit: wanted.upperBound, recordsMax: 1000, bytesMax: Chunk.bytesMax, wait)
+            from: wanted.lowerBound, limit: wanted.upperBound, recordsMax: 1000, bytesMax: bytesMax, wait)
         log.unmapSegment(holding: wanted.lowerBound)
         guard let first = batches.first?.header, let last = batches.last?.header else { throw LogReadError.offsetOutOfRange }
         let aborted =
@@ -189,7 +197,7 @@ final class Chunk: Sendable {
             ? try log.abortedTransactions(in: first.baseOffset..<last.nextOffset, mayWait: wait == .mayBlock) : []
         var (records, count, end) = ([Record](), 0, last.nextOffset)
         for batch in batches where !batch.isVoid(by: aborted) {
-            guard count < Chunk.bytesMax else {
+            guard count < bytesMax else {
                 end = batch.header.baseOffset
                 break
             }

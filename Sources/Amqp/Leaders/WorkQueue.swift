@@ -13,8 +13,7 @@ import Environment
 final class WorkQueue: QueueLeader {
     /// A broker that has not answered a roll call by then counts as dead.
     private static let rollCallTime = Duration.seconds(5)
-    /// Dispositions are stored after this time, or when they are so many.
-    private static let storeDelay = Duration.milliseconds(20)
+    /// So many dispositions do not wait for the end of their round.
     private static let unstoredMax = 1000
 
     struct Hold {
@@ -39,7 +38,8 @@ final class WorkQueue: QueueLeader {
     private var awaited: Set<NodeId> = []
     private let epoch: LeaderEpoch?
     private var unstoredCount = 0
-    private var willStore = false
+    /// `StoreRound` has it.
+    var willStore = false
     /// Messages that are on their way into the log, and count for the length.
     var appending = (count: 0, bytes: 0)
     /// The last batch of each broker in a temporary queue, which has no log to find repeated ones.
@@ -215,13 +215,7 @@ final class WorkQueue: QueueLeader {
     func storeSoon(_ count: Int) {
         guard queue.home == nil else { return storeNow {} }
         unstoredCount += count
-        guard unstoredCount < WorkQueue.unstoredMax else { return storeNow {} }
-        guard !willStore else { return }
-        willStore = true
-        after(WorkQueue.storeDelay) {
-            $0.willStore = false
-            $0.storeNow {}
-        }
+        if unstoredCount < WorkQueue.unstoredMax { host.leaders.stores.add(self) } else { storeNow {} }
     }
 
     /// `then` runs when all changes so far are stored, unless this leader ends before that.
