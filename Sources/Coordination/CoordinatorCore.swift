@@ -94,6 +94,14 @@ package struct CoordinatorResult<Record: Sendable>: Sendable {
     @inlinable
     package init() {}
 
+    /// A decision that has no record, and only this response.
+    package static func answering<Reply>(_ token: ReplyToken<Reply>, _ reply: Reply, isImmediate: Bool = false) -> Self {
+        var result = Self()
+        result.isImmediate = isImmediate
+        result.answer(token, reply)
+        return result
+    }
+
     /// Adds the response to the request `token`.
     package mutating func answer<Reply>(_ token: ReplyToken<Reply>, _ reply: Reply) { replies.append(AddressedReply(token, reply)) }
 

@@ -62,6 +62,16 @@ extension CoordinatorError {
     }
 }
 
+extension Result where Failure == CoordinatorError {
+    /// Returns the reply of the coordinator. If there is none, `failed` makes one with the code of the error.
+    package func reply(or failed: (ErrorCode) -> Success) -> Success {
+        switch self {
+        case .success(let reply): reply
+        case .failure(let error): failed(error.code)
+        }
+    }
+}
+
 extension CoordinatorTopic {
     /// The partition that `key` belongs to; nil if the topic does not exist.
     package func partition(of key: String, in view: ClusterView) -> Int32? {

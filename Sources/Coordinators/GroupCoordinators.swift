@@ -65,7 +65,7 @@ extension GroupSettings {
         if let topic = view.topic(CoordinatorTopic.groups.name) { settings.recordBytesMax = topic.configuration.messageBytesMax }
         let key = GroupSettings.assignmentIntervalKey
         if let interval = view.image.brokerSetting(key, of: nodeId).flatMap({ Int64($0) }) {
-            settings.consumerAssignmentInterval = .milliseconds(interval)
+            settings.consumer.assignmentInterval = .milliseconds(interval)
         }
         if let interval = view.image.brokerSetting(StreamsGroupSettings.assignmentIntervalKey, of: nodeId).flatMap({ Int64($0) }) {
             settings.streams.assignmentInterval = .milliseconds(interval)

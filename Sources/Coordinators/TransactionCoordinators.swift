@@ -92,10 +92,7 @@ package final class TransactionCoordinators {
         ask(id) { core, token, moment in
             core.addPartitions(partitions, to: id, producer, clientVersion: clientVersion, token, moment)
         } then: { outcome in
-            switch outcome {
-            case .success(let code): then(code)
-            case .failure(let error): then(error.code)
-            }
+            then(outcome.reply { $0 })
         }
     }
 
@@ -198,12 +195,5 @@ extension CoordinatorKind<TransactionCoordinator> {
                 core.settings = settings.current(in: view)
                 return TransactionResult()
             })
-    }
-}
-
-extension Set<TopicPartition> {
-    /// The partition numbers by topic, sorted.
-    var byTopic: [(topic: String, partitions: [Int32])] {
-        Dictionary(grouping: self, by: \.topic).map { ($0.key, $0.value.map(\.partition).sorted()) }.sorted { $0.topic < $1.topic }
     }
 }

@@ -19,10 +19,7 @@ extension GroupCoordinator {
             else { continue }
             response.groups.append(listed)
         }
-        var result = GroupResult()
-        result.isImmediate = true
-        result.answer(token, response)
-        return result
+        return .answering(token, response, isImmediate: true)
     }
 
     private func listed(_ groupId: String) -> ListGroupsResponse.ListedGroup? {
@@ -32,12 +29,7 @@ extension GroupCoordinator {
         case .share(let group): return group.listed
         case .streams(let group): return group.listed
         case .classic(let group):
-            return ListGroupsResponse.ListedGroup {
-                $0.groupId = groupId
-                $0.protocolType = group.protocolType ?? ""
-                $0.groupState = group.state.rawValue
-                $0.groupType = "classic"
-            }
+            return .init(groupId, type: "classic", protocolType: group.protocolType ?? "", state: group.state.rawValue)
         }
     }
 
@@ -45,27 +37,17 @@ extension GroupCoordinator {
     package mutating func describeGroup(
         _ groupId: String, _ client: GroupClient, _ token: ReplyToken<DescribeGroupsResponse.DescribedGroup>, _ moment: Moment
     ) -> GroupResult {
-        var result = GroupResult()
-        result.isImmediate = true
         var described = DescribeGroupsResponse.DescribedGroup()
         described.groupId = groupId
         let group = committedGroup(groupId)
         if case .classic(let group) = group {
             group.describe(&described)
         } else {
-            described.groupState = "Dead"
             // Before version 6 an unknown group has the state Dead and no error (KIP-1043).
-            if client.version >= 6 {
-                described.errorCode = .groupIdNotFound
-                if case .missing = group {
-                    described.errorMessage = "Group \(groupId) not found."
-                } else {
-                    described.errorMessage = "Group \(groupId) is not a classic group."
-                }
-            }
+            if client.version >= 6 { described = group.notFound(groupId, as: "classic") }
+            described.groupState = "Dead"
         }
-        result.answer(token, described)
-        return result
+        return .answering(token, described, isImmediate: true)
     }
 
     /// Decides the part of a DeleteGroups request for one group. For a share group with states the reply has their partitions,
@@ -103,6 +85,42 @@ extension GroupCoordinator {
             emit(.classicGroup(GroupMetadataKey { $0.group = groupId }, nil), &result, moment)
         }
         handleGroupChange(groupId)
+    }
+}
+
+extension ListGroupsResponse.ListedGroup {
+    /// All groups but classic ones have their type as their protocol type.
+    init(_ groupId: String, type: String, protocolType: String? = nil, state: String) {
+        self.init()
+        (self.groupId, groupType, self.protocolType, groupState) = (groupId, type, protocolType ?? type, state)
+    }
+}
+
+/// The description of a group, or why there is none.
+package protocol GroupDescription: WireStruct {
+    var groupId: String { get set }
+    var errorCode: ErrorCode { get set }
+    var errorMessage: String? { get set }
+    var authorizedOperations: Int32 { get set }
+}
+
+extension DescribeGroupsResponse.DescribedGroup: GroupDescription {}
+extension ConsumerGroupDescribeResponse.DescribedGroup: GroupDescription {}
+extension ShareGroupDescribeResponse.DescribedGroup: GroupDescription {}
+extension StreamsGroupDescribeResponse.DescribedGroup: GroupDescription {}
+
+extension GroupDescription {
+    package init(_ groupId: String, _ code: ErrorCode, _ message: String? = nil) {
+        self.init()
+        (self.groupId, errorCode, errorMessage) = (groupId, code, message)
+    }
+}
+
+extension FormerGroup {
+    /// The description for somebody who has asked for a group of another `kind`.
+    func notFound<Described: GroupDescription>(_ groupId: String, as kind: String) -> Described {
+        if case .missing = self { return Described(groupId, .groupIdNotFound, "Group \(groupId) not found.") }
+        return Described(groupId, .groupIdNotFound, GroupError.otherKind(groupId, than: kind).message)
     }
 }
 

@@ -15,11 +15,7 @@ extension GroupCoordinator {
     ) -> GroupResult {
         var result = GroupResult()
         let groupId = request.groupId
-        func reject(_ code: ErrorCode) -> GroupResult {
-            var result = GroupResult()
-            result.answer(token, .error(request.memberId, code))
-            return result
-        }
+        func reject(_ code: ErrorCode) -> GroupResult { .answering(token, .error(request.memberId, code)) }
         guard !groupId.isEmpty else { return reject(.invalidGroupId) }
         let timeout = Duration.milliseconds(Int64(request.sessionTimeoutMs))
         guard timeout >= settings.sessionTimeoutMin, timeout <= settings.sessionTimeoutMax else {
@@ -71,8 +67,7 @@ extension GroupCoordinator {
         }
         guard !request.groupId.isEmpty, classic[request.groupId] != nil else {
             let code: ErrorCode = request.groupId.isEmpty ? .invalidGroupId : .unknownMemberId
-            result.answer(token, SyncGroupResponse { $0.errorCode = code })
-            return result
+            return .answering(token, SyncGroupResponse { $0.errorCode = code })
         }
         let context = context(moment)
         if classic[request.groupId]?.awaitsAssignments(of: request.memberId) ?? false {
@@ -133,13 +128,7 @@ extension GroupCoordinator {
                 core.streams[request.groupId]?.leaveGroup(identities, context, &result) ?? []
             }
         } else {
-            response.members = identities.map { identity in
-                LeaveGroupResponse.MemberResponse {
-                    $0.memberId = identity.memberId
-                    $0.groupInstanceId = identity.groupInstanceId
-                    $0.errorCode = .unknownMemberId
-                }
-            }
+            response.members = identities.map { .init($0, .unknownMemberId) }
         }
         if client.version < 3, let only = response.members.first {
             response.errorCode = only.errorCode

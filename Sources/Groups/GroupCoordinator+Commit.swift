@@ -27,10 +27,7 @@ extension GroupCoordinator {
         var result = GroupResult()
         let permission = permission(for: request, isTransactional: transaction != nil, client, moment)
         let (response, records) = offsets(in: request, moment)
-        if let code = commitError(permission, of: records, in: request) {
-            result.answer(token, .error(request, code))
-            return result
-        }
+        if let code = commitError(permission, of: records, in: request) { return .answering(token, .error(request, code)) }
         updateDeadline(request.groupId)
         for record in records { emit(record, ofTransaction: transaction?.producerId, &result, moment) }
         if let transaction, !records.isEmpty {

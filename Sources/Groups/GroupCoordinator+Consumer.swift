@@ -72,9 +72,7 @@ extension GroupCoordinator {
             return result.answer(token, error.heartbeatResponse)
         }
         guard share[groupId] == nil, streams[groupId] == nil else {
-            return result.answer(
-                token,
-                GroupError(.groupIdNotFound, "Group \(groupId) is not a consumer group.").heartbeatResponse)
+            return result.answer(token, GroupError.otherKind(groupId, than: "consumer").heartbeatResponse)
         }
         guard request.memberEpoch == 0, hasRoom || classic[groupId] != nil else {
             let response = ConsumerGroupHeartbeatResponse {
@@ -140,22 +138,13 @@ extension GroupCoordinator {
     package mutating func describeConsumerGroup(
         _ groupId: String, _ token: ReplyToken<ConsumerGroupDescribeResponse.DescribedGroup>, _ moment: Moment
     ) -> GroupResult {
-        var result = GroupResult()
-        result.isImmediate = true
-        var described = ConsumerGroupDescribeResponse.DescribedGroup()
-        described.groupId = groupId
-        switch committedGroup(groupId) {
-        case _ where groupId.isEmpty: described.errorCode = .invalidGroupId
-        case .consumer(let group): described = group.described(context(moment))
-        case .classic, .share, .streams:
-            described.errorCode = .groupIdNotFound
-            described.errorMessage = "Group \(groupId) is not a consumer group."
-        case .missing:
-            described.errorCode = .groupIdNotFound
-            described.errorMessage = "Group \(groupId) not found."
-        }
-        result.answer(token, described)
-        return result
+        let described: ConsumerGroupDescribeResponse.DescribedGroup =
+            switch committedGroup(groupId) {
+            case _ where groupId.isEmpty: .init(groupId, .invalidGroupId)
+            case .consumer(let group): group.described(context(moment))
+            case let other: other.notFound(groupId, as: "consumer")
+            }
+        return .answering(token, described, isImmediate: true)
     }
 }
 

@@ -103,7 +103,7 @@ extension ClassicGroup {
 extension ConsumerGroup {
     fileprivate mutating func recordHeartbeat(_ memberId: String, at instant: Instant, _ settings: GroupSettings) {
         guard let member = members[memberId], member.classic == nil else { return }
-        timers.postpone(.session, memberId, until: instant + settings.consumerSessionTimeout)
+        timers.postpone(.session, memberId, until: instant + settings.consumer.sessionTimeout)
         history.recordHeartbeat(memberId, at: instant)
     }
 }

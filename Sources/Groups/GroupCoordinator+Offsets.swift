@@ -94,10 +94,7 @@ extension GroupCoordinator {
         var result = GroupResult()
         var response = OffsetDeleteResponse()
         response.errorCode = deletionError(for: request)
-        guard response.errorCode == .none else {
-            result.answer(token, response)
-            return result
-        }
+        guard response.errorCode == .none else { return .answering(token, response) }
         for topic in request.topics {
             let isSubscribed = isSubscribed(request.groupId, to: topic.name)
             var done = OffsetDeleteResponse.OffsetDeleteResponseTopic()

@@ -33,14 +33,11 @@ extension GroupCoordinator {
     package mutating func explain(_ groupId: String, _ token: ReplyToken<GroupExplanation?>, _ moment: Moment) -> GroupResult {
         recordLeasedHeartbeats(of: groupId)
         let context = context(moment).forGroup(groupId)
-        var result = GroupResult()
-        result.isImmediate = true
         var explanation =
             classic[groupId]?.explained(context) ?? consumer[groupId]?.explained(context) ?? share[groupId]?.explained(context)
         if let group = streams[groupId] { explanation = group.explained(context) }
         explanation?.progress = progress(of: groupId, moment)
-        result.answer(token, explanation)
-        return result
+        return .answering(token, explanation, isImmediate: true)
     }
 
     /// The time since each committed offset has changed, and since members read topics without one. A response has room for a limited

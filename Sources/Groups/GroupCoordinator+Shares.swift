@@ -70,13 +70,13 @@ extension GroupCoordinator {
 
     private func checkShareGroup(_ groupId: String, mayBeNew: Bool) throws(GroupError) {
         guard share[groupId] == nil else { return }
-        guard !exists(groupId) else { throw GroupError(.groupIdNotFound, "Group \(groupId) is not a share group.") }
+        guard !exists(groupId) else { throw .otherKind(groupId, than: "share") }
         guard mayBeNew else { throw GroupError(.groupIdNotFound, "Share group \(groupId) not found.") }
         guard hasRoom else { throw GroupError(.coordinatorNotAvailable) }
     }
 
     /// Changes a share group, and keeps its former state if that writes records.
-    private mutating func changeShare(
+    mutating func changeShare(
         _ groupId: String, _ result: inout GroupResult, _ change: (inout ShareGroup, inout GroupResult) -> Void
     ) {
         guard let before = share[groupId] else { return }
@@ -88,15 +88,6 @@ extension GroupCoordinator {
         if result.records.count > count { view.keep(groupId, .share(before.withoutTimers)) }
         handleGroupChange(groupId)
         result.endPart()
-    }
-
-    /// A share group was read from the log.
-    mutating func loadedShare(_ groupId: String, _ context: GroupContext, _ result: inout GroupResult) {
-        changeShare(groupId, &result) { $0.loaded(context, &$1) }
-    }
-
-    mutating func tickShare(_ groupId: String, _ context: GroupContext, _ result: inout GroupResult) {
-        changeShare(groupId, &result) { $0.tick(context, &$1) }
     }
 
     mutating func shareTopicsChanged(_ changes: TopicChanges, _ result: inout GroupResult, _ moment: Moment) {
@@ -117,30 +108,18 @@ extension GroupCoordinator {
     package mutating func describeShareGroup(
         _ groupId: String, _ token: ReplyToken<ShareGroupDescribeResponse.DescribedGroup>, _ moment: Moment
     ) -> GroupResult {
-        var result = GroupResult()
-        result.isImmediate = true
-        var described = ShareGroupDescribeResponse.DescribedGroup()
-        described.groupId = groupId
-        switch committedGroup(groupId) {
-        case _ where groupId.isEmpty: described.errorCode = .invalidGroupId
-        case .share(let group): described = group.described(context(moment))
-        case .missing:
-            described.errorCode = .groupIdNotFound
-            described.errorMessage = "Group \(groupId) not found."
-        case .classic, .consumer, .streams:
-            described.errorCode = .groupIdNotFound
-            described.errorMessage = "Group \(groupId) is not a share group."
-        }
-        result.answer(token, described)
-        return result
+        let described: ShareGroupDescribeResponse.DescribedGroup =
+            switch committedGroup(groupId) {
+            case _ where groupId.isEmpty: .init(groupId, .invalidGroupId)
+            case .share(let group): group.described(context(moment))
+            case let other: other.notFound(groupId, as: "share")
+            }
+        return .answering(token, described, isImmediate: true)
     }
 
     /// Returns the partitions of a share group that have a state. There are none of another group.
     package func sharePartitions(of groupId: String, _ token: ReplyToken<[Uuid: [Int32]]>) -> GroupResult {
-        var result = GroupResult()
-        result.isImmediate = true
-        result.answer(token, (share[groupId]?.partitions.initialized ?? [:]).mapValues { $0.partitions.sorted() })
-        return result
+        .answering(token, (share[groupId]?.partitions.initialized ?? [:]).mapValues { $0.partitions.sorted() }, isImmediate: true)
     }
 
     // MARK: States
@@ -167,23 +146,17 @@ extension GroupCoordinator {
     package mutating func alterShareOffsets(
         _ groupId: String, _ starts: [Uuid: [Int32: Int64?]], _ token: ReplyToken<ShareChange>, _ moment: Moment
     ) -> GroupResult {
-        var result = GroupResult()
-        guard let code = shareChangeError(groupId, mayBeNew: true, moment) else {
-            if starts.isEmpty {
-                result.answer(token, ShareChange(code: .none))
-                return result
-            }
-            if share[groupId] == nil {
-                view.keep(groupId, .missing)
-                share[groupId] = ShareGroup(id: groupId)
-            }
-            let context = context(moment)
-            var initialization: ShareInitialization?
-            changeShare(groupId, &result) { initialization = $0.alter(starts, context, &$1) }
-            result.answer(token, ShareChange(code: .none, initialization: initialization))
-            return result
+        if let code = shareChangeError(groupId, mayBeNew: true, moment) { return .answering(token, ShareChange(code: code)) }
+        guard !starts.isEmpty else { return .answering(token, ShareChange(code: .none)) }
+        if share[groupId] == nil {
+            view.keep(groupId, .missing)
+            share[groupId] = ShareGroup(id: groupId)
         }
-        result.answer(token, ShareChange(code: code))
+        var result = GroupResult()
+        let context = context(moment)
+        var initialization: ShareInitialization?
+        changeShare(groupId, &result) { initialization = $0.alter(starts, context, &$1) }
+        result.answer(token, ShareChange(code: .none, initialization: initialization))
         return result
     }
 
@@ -191,11 +164,8 @@ extension GroupCoordinator {
     package mutating func beginShareDeletion(
         _ groupId: String, _ topics: Set<Uuid>?, _ token: ReplyToken<GroupDeletion>, _ moment: Moment
     ) -> GroupResult {
+        if let code = shareChangeError(groupId, mayBeNew: false, moment) { return .answering(token, .finished(code)) }
         var result = GroupResult()
-        if let code = shareChangeError(groupId, mayBeNew: false, moment) {
-            result.answer(token, .finished(code))
-            return result
-        }
         let context = context(moment)
         var gone: [Uuid: Set<Int32>] = [:]
         changeShare(groupId, &result) { gone = $0.beginDeletion(of: topics, context, &$1) }

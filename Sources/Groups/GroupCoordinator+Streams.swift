@@ -55,7 +55,7 @@ extension GroupCoordinator {
     ) throws(GroupError) -> StreamsHeartbeatReply {
         let (groupId, isJoining) = (request.groupId, request.memberEpoch == ConsumerGroupMember.joining)
         guard !exists(groupId) || isJoining && classic[groupId]?.isEmpty == true else {
-            throw GroupError(.groupIdNotFound, "Group \(groupId) is not a streams group.")
+            throw .otherKind(groupId, than: "streams")
         }
         guard isJoining else {
             throw GroupError(.groupIdNotFound, "\(request.memberEpoch < 0 ? "Group" : "Streams group") \(groupId) not found.")
@@ -74,11 +74,8 @@ extension GroupCoordinator {
     package mutating func endTopicCreation(
         of groupId: String, failures: [(topic: String, reason: String)], _ token: ReplyToken<Void>
     ) -> GroupResult {
-        var result = GroupResult()
-        result.isImmediate = true
         streams[groupId]?.endCreation(failures)
-        result.answer(token, ())
-        return result
+        return .answering(token, (), isImmediate: true)
     }
 
     /// Lets the next heartbeats look at changed topics or settings.
@@ -103,20 +100,15 @@ extension GroupCoordinator {
     package mutating func describeStreamsGroup(
         _ groupId: String, wantsTopologyDescription: Bool, _ token: ReplyToken<StreamsGroupDescribeResponse.DescribedGroup>
     ) -> GroupResult {
-        var result = GroupResult()
-        result.isImmediate = true
-        var described = StreamsGroupDescribeResponse.DescribedGroup { $0.groupId = groupId }
+        var described: StreamsGroupDescribeResponse.DescribedGroup
         switch committedGroup(groupId) {
-        case _ where groupId.isEmpty: described.errorCode = .invalidGroupId
+        case _ where groupId.isEmpty: described = .init(groupId, .invalidGroupId)
         case .streams(let group):
             described = group.described
             // 1 says that none is stored.
             if wantsTopologyDescription { described.topologyDescriptionStatus = 1 }
-        case .missing: (described.errorCode, described.errorMessage) = (.groupIdNotFound, "Group \(groupId) not found.")
-        case .classic, .consumer, .share:
-            (described.errorCode, described.errorMessage) = (.groupIdNotFound, "Group \(groupId) is not a streams group.")
+        case let other: described = other.notFound(groupId, as: "streams")
         }
-        result.answer(token, described)
-        return result
+        return .answering(token, described, isImmediate: true)
     }
 }

@@ -120,7 +120,7 @@ package struct GroupCoordinator: CoordinatorCore {
             classic[groupId]?.loaded(context, &result)
             consumer[groupId]?.loaded(context)
             streams[groupId]?.loaded(context.forGroup(groupId))
-            loadedShare(groupId, context, &result)
+            changeShare(groupId, &result) { $0.loaded(context, &$1) }
             applyPause(groupId, context, isLoading: true, &result)
             handleGroupChange(groupId)
             result.endPart()
@@ -147,7 +147,7 @@ package struct GroupCoordinator: CoordinatorCore {
             }
             endLeases(groupId)
             if share[groupId] != nil {
-                tickShare(groupId, context, &result)
+                changeShare(groupId, &result) { $0.tick(context, &$1) }
                 continue
             }
             changing(groupId, &result) { core, result in

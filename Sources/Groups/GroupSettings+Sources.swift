@@ -23,22 +23,10 @@ extension GroupSettings {
         offsetMetadataBytesMax = node.int("offset.metadata.max.bytes")
         offsetsRetention = .seconds(Int64(node.int("offsets.retention.minutes")) * 60)
         offsetsRetentionCheckInterval = duration("offsets.retention.check.interval.ms")
-        readConsumerGroupKeys(node, duration)
-        share = ShareGroupSettings(node, duration)
+        consumer = MemberSettings("consumer", node)
+        share = MemberSettings("share", node)
+        shareInitializeRetryInterval = duration("group.share.initialize.retry.interval.ms")
         streams = StreamsGroupSettings(node)
-    }
-
-    private mutating func readConsumerGroupKeys(_ node: NodeConfiguration, _ duration: (String) -> Duration) {
-        consumerSessionTimeout = duration("group.consumer.session.timeout.ms")
-        consumerSessionTimeoutMin = duration("group.consumer.min.session.timeout.ms")
-        consumerSessionTimeoutMax = duration("group.consumer.max.session.timeout.ms")
-        consumerHeartbeatInterval = duration("group.consumer.heartbeat.interval.ms")
-        consumerHeartbeatIntervalMin = duration("group.consumer.min.heartbeat.interval.ms")
-        consumerHeartbeatIntervalMax = duration("group.consumer.max.heartbeat.interval.ms")
-        consumerSizeMax = node.int("group.consumer.max.size")
-        consumerAssignmentInterval = duration(GroupSettings.assignmentIntervalKey)
-        consumerAssignmentIntervalMin = duration("group.consumer.min.assignment.interval.ms")
-        consumerAssignmentIntervalMax = duration("group.consumer.max.assignment.interval.ms")
         regexRefreshInterval = duration("group.consumer.regex.refresh.interval.ms")
         let assignors = node.list("group.consumer.assignors").compactMap { ServerAssignor(setting: $0)?.rawValue }
         if !assignors.isEmpty { consumerAssignors = assignors }
@@ -52,53 +40,38 @@ extension GroupSettings {
         if given.isEmpty { return self }
         var settings = self
         func duration(_ key: String) -> Duration? { given[key].flatMap { Int64($0) }.map { .milliseconds($0) } }
-        if let timeout = duration("consumer.session.timeout.ms") {
-            settings.consumerSessionTimeout =
-                max(consumerSessionTimeoutMin, min(timeout, consumerSessionTimeoutMax))
-        }
-        if let interval = duration("consumer.heartbeat.interval.ms") {
-            settings.consumerHeartbeatInterval =
-                max(consumerHeartbeatIntervalMin, min(interval, consumerHeartbeatIntervalMax))
-        }
-        if let interval = duration("consumer.assignment.interval.ms") {
-            settings.consumerAssignmentInterval =
-                max(consumerAssignmentIntervalMin, min(interval, consumerAssignmentIntervalMax))
-        }
-        settings.share = share.with(duration)
+        settings.consumer.set(
+            session: duration("consumer.session.timeout.ms"), heartbeat: duration("consumer.heartbeat.interval.ms"),
+            assignment: duration("consumer.assignment.interval.ms"))
+        settings.share.set(
+            session: duration("share.session.timeout.ms"), heartbeat: duration("share.heartbeat.interval.ms"),
+            assignment: duration("share.assignment.interval.ms"))
         settings.streams = streams.with(given)
         settings.pausedUntil = given[GroupSettings.pauseKey].flatMap { Int64($0) } ?? 0
         return settings
     }
 }
 
-extension ShareGroupSettings {
-    fileprivate init(_ node: NodeConfiguration, _ duration: (String) -> Duration) {
-        self.init()
-        sessionTimeout = duration("group.share.session.timeout.ms")
-        sessionTimeoutMin = duration("group.share.min.session.timeout.ms")
-        sessionTimeoutMax = duration("group.share.max.session.timeout.ms")
-        heartbeatInterval = duration("group.share.heartbeat.interval.ms")
-        heartbeatIntervalMin = duration("group.share.min.heartbeat.interval.ms")
-        heartbeatIntervalMax = duration("group.share.max.heartbeat.interval.ms")
-        assignmentInterval = duration("group.share.assignment.interval.ms")
-        assignmentIntervalMin = duration("group.share.min.assignment.interval.ms")
-        assignmentIntervalMax = duration("group.share.max.assignment.interval.ms")
-        initializeRetryInterval = duration("group.share.initialize.retry.interval.ms")
-        sizeMax = node.int("group.share.max.size")
+extension MemberSettings {
+    /// Reads the keys that begin with `group.consumer.` or `group.share.`, as `kind` says.
+    fileprivate init(_ kind: String, _ node: NodeConfiguration) {
+        self.init(sizeMax: node.int("group.\(kind).max.size"))
+        func duration(_ name: String) -> Duration { .milliseconds(Int64(node.int("group.\(kind).\(name)"))) }
+        sessionTimeout = duration("session.timeout.ms")
+        sessionTimeoutMin = duration("min.session.timeout.ms")
+        sessionTimeoutMax = duration("max.session.timeout.ms")
+        heartbeatInterval = duration("heartbeat.interval.ms")
+        heartbeatIntervalMin = duration("min.heartbeat.interval.ms")
+        heartbeatIntervalMax = duration("max.heartbeat.interval.ms")
+        assignmentInterval = duration("assignment.interval.ms")
+        assignmentIntervalMin = duration("min.assignment.interval.ms")
+        assignmentIntervalMax = duration("max.assignment.interval.ms")
     }
 
-    /// Returns the settings with those of one group, which the node's limits bound.
-    fileprivate func with(_ given: (String) -> Duration?) -> ShareGroupSettings {
-        var settings = self
-        if let timeout = given("share.session.timeout.ms") {
-            settings.sessionTimeout = max(sessionTimeoutMin, min(timeout, sessionTimeoutMax))
-        }
-        if let interval = given("share.heartbeat.interval.ms") {
-            settings.heartbeatInterval = max(heartbeatIntervalMin, min(interval, heartbeatIntervalMax))
-        }
-        if let interval = given("share.assignment.interval.ms") {
-            settings.assignmentInterval = max(assignmentIntervalMin, min(interval, assignmentIntervalMax))
-        }
-        return settings
+    /// Takes the times that one group has set, within the limits of the node.
+    fileprivate mutating func set(session: Duration?, heartbeat: Duration?, assignment: Duration?) {
+        if let session { sessionTimeout = max(sessionTimeoutMin, min(session, sessionTimeoutMax)) }
+        if let heartbeat { heartbeatInterval = max(heartbeatIntervalMin, min(heartbeat, heartbeatIntervalMax)) }
+        if let assignment { assignmentInterval = max(assignmentIntervalMin, min(assignment, assignmentIntervalMax)) }
     }
 }

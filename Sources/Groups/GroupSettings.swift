@@ -14,24 +14,17 @@ package struct GroupSettings: Hashable, Sendable {
     package var compression = CompressionType.none
 
     // Consumer groups.
-    package var consumerSessionTimeout: Duration = .seconds(45)
-    package var consumerHeartbeatInterval: Duration = .seconds(5)
-    package var consumerSessionTimeoutMin: Duration = .seconds(45)
-    package var consumerSessionTimeoutMax: Duration = .seconds(60)
-    package var consumerHeartbeatIntervalMin: Duration = .seconds(5)
-    package var consumerHeartbeatIntervalMax: Duration = .seconds(15)
-    package var consumerSizeMax = Int(Int32.max)
-    /// The least time between two target assignments of a group (KIP-1263).
-    package var consumerAssignmentInterval: Duration = .seconds(1)
-    package var consumerAssignmentIntervalMin: Duration = .zero
-    package var consumerAssignmentIntervalMax: Duration = .seconds(15)
+    package var consumer = MemberSettings(sizeMax: Int(Int32.max))
     /// Names of the assignors, the default first.
     package var consumerAssignors = ["uniform", "range"]
     package var migrationPolicy = MigrationPolicy.bidirectional
     /// The interval at which regular expressions of subscriptions are matched again without a known change.
     package var regexRefreshInterval: Duration = .seconds(600)
 
-    package var share = ShareGroupSettings()
+    // Share groups and streams groups.
+    package var share = MemberSettings(sizeMax: 200)
+    /// Time after which an initialization without a result is tried again.
+    package var shareInitializeRetryInterval: Duration = .seconds(30)
     package var streams = StreamsGroupSettings()
 
     // Offsets.
@@ -54,20 +47,17 @@ package struct GroupSettings: Hashable, Sendable {
     package init() {}
 }
 
-/// The settings of share groups.
-package struct ShareGroupSettings: Hashable, Sendable {
+/// The settings that consumer groups and share groups both have, each under keys of their own.
+package struct MemberSettings: Hashable, Sendable {
     package var sessionTimeout: Duration = .seconds(45)
     package var sessionTimeoutMin: Duration = .seconds(45)
     package var sessionTimeoutMax: Duration = .seconds(60)
     package var heartbeatInterval: Duration = .seconds(5)
     package var heartbeatIntervalMin: Duration = .seconds(5)
     package var heartbeatIntervalMax: Duration = .seconds(15)
+    /// The least time between two target assignments of a group (KIP-1263).
     package var assignmentInterval: Duration = .seconds(1)
     package var assignmentIntervalMin: Duration = .zero
     package var assignmentIntervalMax: Duration = .seconds(15)
-    package var sizeMax = 200
-    /// Time after which an initialization without a result is tried again.
-    package var initializeRetryInterval: Duration = .seconds(30)
-
-    package init() {}
+    package var sizeMax: Int
 }

@@ -64,7 +64,7 @@ package struct Transaction: Hashable, Sendable {
             $0.producerEpoch = epoch
             $0.transactionTimeoutMs = timeoutMs
             $0.transactionStatus = state.rawValue
-            $0.transactionPartitions = state == .empty ? nil : Transaction.byTopic(partitions)
+            $0.transactionPartitions = state == .empty ? nil : Transaction.listed(partitions)
             $0.transactionLastUpdateTimestampMs = changedMs
             $0.transactionStartTimestampMs = startMs
             guard version >= 1 else { return }
@@ -75,13 +75,8 @@ package struct Transaction: Hashable, Sendable {
         }
     }
 
-    private static func byTopic(_ partitions: Set<TopicPartition>) -> [TransactionLogValue.PartitionsSchema] {
-        Dictionary(grouping: partitions, by: \.topic).sorted { $0.key < $1.key }.map { topic, partitions in
-            TransactionLogValue.PartitionsSchema {
-                $0.topic = topic
-                $0.partitionIds = partitions.map(\.partition).sorted()
-            }
-        }
+    private static func listed(_ partitions: Set<TopicPartition>) -> [TransactionLogValue.PartitionsSchema] {
+        partitions.byTopic.map { topic, partitions in .init { ($0.topic, $0.partitionIds) = (topic, partitions) } }
     }
 
     // MARK: Changes
@@ -163,5 +158,12 @@ package struct Transaction: Hashable, Sendable {
         next.previousProducerId = producerId
         next.changedMs = time.milliseconds
         return next
+    }
+}
+
+extension Set<TopicPartition> {
+    /// The partition numbers by topic, sorted.
+    package var byTopic: [(topic: String, partitions: [Int32])] {
+        Dictionary(grouping: self, by: \.topic).map { ($0.key, $0.value.map(\.partition).sorted()) }.sorted { $0.topic < $1.topic }
     }
 }

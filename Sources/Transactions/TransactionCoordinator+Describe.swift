@@ -10,36 +10,25 @@ extension TransactionCoordinator {
     package var states: [String: Int] { counts.reduce(into: [:]) { $0[$1.key.name] = $1.value } }
 
     package func list(_ token: ReplyToken<[ListedTransaction]>) -> TransactionResult {
-        var result = TransactionResult()
-        result.isImmediate = true
-        result.answer(token, transactions.map { ListedTransaction(transactionalId: $0.key, transaction: $0.value) })
-        return result
+        .answering(token, transactions.map { ListedTransaction(transactionalId: $0.key, transaction: $0.value) }, isImmediate: true)
     }
 
     package func describe(_ id: String, _ token: ReplyToken<DescribeTransactionsResponse.TransactionState>) -> TransactionResult {
-        var result = TransactionResult()
-        result.isImmediate = true
-        result.answer(
-            token,
-            DescribeTransactionsResponse.TransactionState {
-                $0.transactionalId = id
-                guard let known = transactions[id] else {
-                    $0.errorCode = id.isEmpty ? .invalidRequest : .transactionalIdNotFound
-                    return
-                }
-                $0.producerId = known.producerId
-                $0.producerEpoch = known.epoch
-                $0.transactionState = known.state.name
-                $0.transactionTimeoutMs = known.timeoutMs
-                $0.transactionStartTimeMs = known.startMs
-                $0.topics = Dictionary(grouping: known.partitions, by: \.topic).sorted { $0.key < $1.key }.map {
-                    topic, partitions in
-                    DescribeTransactionsResponse.TopicData {
-                        $0.topic = topic
-                        $0.partitions = partitions.map(\.partition).sorted()
-                    }
-                }
-            })
-        return result
+        let state = DescribeTransactionsResponse.TransactionState {
+            $0.transactionalId = id
+            guard let known = transactions[id] else {
+                $0.errorCode = id.isEmpty ? .invalidRequest : .transactionalIdNotFound
+                return
+            }
+            $0.producerId = known.producerId
+            $0.producerEpoch = known.epoch
+            $0.transactionState = known.state.name
+            $0.transactionTimeoutMs = known.timeoutMs
+            $0.transactionStartTimeMs = known.startMs
+            $0.topics = known.partitions.byTopic.map { topic, partitions in
+                DescribeTransactionsResponse.TopicData { ($0.topic, $0.partitions) = (topic, partitions) }
+            }
+        }
+        return .answering(token, state, isImmediate: true)
     }
 }

@@ -13,18 +13,12 @@ extension TransactionCoordinator {
         _ request: EndTxnRequest, isNewProtocol: Bool, freshId: Int64?, _ token: ReplyToken<TransactionReply<EndTxnResponse>>,
         _ moment: Moment
     ) -> TransactionResult {
+        func refused(_ code: ErrorCode) -> TransactionResult { .answering(token, .decided(EndTxnResponse { $0.errorCode = code })) }
+        guard !request.transactionalId.isEmpty else { return refused(.invalidRequest) }
+        guard let known = transactions[request.transactionalId] else { return refused(.invalidProducerIdMapping) }
         var result = TransactionResult()
-        func refuse(_ code: ErrorCode) { result.answer(token, .decided(EndTxnResponse { $0.errorCode = code })) }
-        guard !request.transactionalId.isEmpty else {
-            refuse(.invalidRequest)
-            return result
-        }
-        guard let known = transactions[request.transactionalId] else {
-            refuse(.invalidProducerIdMapping)
-            return result
-        }
         switch isNewProtocol ? known.newDecision(on: request) : known.oldDecision(on: request) {
-        case .refused(let code): refuse(code)
+        case .refused(let code): return refused(code)
         case .repeated:
             result.answer(token, .decided(isNewProtocol ? known.response : EndTxnResponse()))
             // In the older protocol the next transaction has the same epoch. If another broker coordinates that one by now, the
@@ -32,10 +26,7 @@ extension TransactionCoordinator {
             if !isNewProtocol { emit(request.transactionalId, known, &result, moment) }
         case .ends:
             let needsId = isNewProtocol && known.isEpochExhausted
-            guard !needsId || freshId != nil else {
-                result.answer(token, .needsProducerId)
-                return result
-            }
+            guard !needsId || freshId != nil else { return .answering(token, .needsProducerId) }
             let next = known.ending(
                 isCommitted: request.committed, clientVersion: isNewProtocol ? 2 : 0, freshId: needsId ? freshId : nil,
                 moment.wallClock)

@@ -66,16 +66,12 @@ extension TransactionCoordinator {
     package mutating func abortOverdue(
         _ id: String, start: Int64, freshId: Int64?, _ token: ReplyToken<TransactionReply<Void>>, _ moment: Moment
     ) -> TransactionResult {
-        var result = TransactionResult()
         guard let known = transactions[id], known.state == .ongoing, known.startMs == start else {
-            result.answer(token, .decided(()))
-            return result
+            return .answering(token, .decided(()))
         }
-        guard abortOpenTransaction(id, known, freshId: freshId, &result, moment) else {
-            result.answer(token, .needsProducerId)
-            return result
-        }
-        result.answer(token, .decided(()))
+        var result = TransactionResult()
+        let isAborted = abortOpenTransaction(id, known, freshId: freshId, &result, moment)
+        result.answer(token, isAborted ? .decided(()) : .needsProducerId)
         return result
     }
 

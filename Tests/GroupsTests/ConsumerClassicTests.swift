@@ -245,7 +245,7 @@ import WireProtocol
         {
             let harness = ConsumerHarness()
             harness.settings.migrationPolicy = policy
-            harness.settings.consumerSizeMax = size
+            harness.settings.consumer.sizeMax = size
             let (group, answer) = upgraded(harness, classic)
             #expect(group == nil && harness.records.isEmpty && answer.errorCode == .groupIdNotFound)
             return answer.errorMessage
@@ -273,7 +273,7 @@ import WireProtocol
 
     @Test func `a member that is refused leaves the classic group as it is`() {
         let harness = ConsumerHarness()
-        harness.settings.consumerSizeMax = 1
+        harness.settings.consumer.sizeMax = 1
         let (group, answer) = upgraded(harness, classicGroup([("c1", [0])]))
         #expect(group == nil && harness.records.isEmpty && answer.errorCode == .groupMaxSizeReached)
     }

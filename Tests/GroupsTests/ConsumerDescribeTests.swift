@@ -132,10 +132,10 @@ import WireProtocol
         harness.wait(.seconds(1))
         #expect(harness.group.isEmpty)
         set("consumer.assignment.interval.ms", "1000000")
-        #expect(harness.settings.forGroup("g", in: harness.image).consumerAssignmentInterval == .seconds(15))
-        harness.settings.consumerAssignmentIntervalMin = .seconds(2)
+        #expect(harness.settings.forGroup("g", in: harness.image).consumer.assignmentInterval == .seconds(15))
+        harness.settings.consumer.assignmentIntervalMin = .seconds(2)
         set("consumer.assignment.interval.ms", "1000")
-        #expect(harness.settings.forGroup("g", in: harness.image).consumerAssignmentInterval == .seconds(2))
+        #expect(harness.settings.forGroup("g", in: harness.image).consumer.assignmentInterval == .seconds(2))
     }
 
     @Test func `an assignor may be named by its class in Kafka`() throws {
@@ -154,11 +154,11 @@ import WireProtocol
         let node = try NodeConfiguration(given.map { ConfiguredValue(key: $0.0, value: $0.1, origin: .flag) })
         #expect(node.warnings.isEmpty)
         let settings = GroupSettings(node)
-        #expect(settings.consumerSessionTimeout == .seconds(46) && settings.consumerHeartbeatInterval == .seconds(6))
-        #expect(settings.consumerSizeMax == 7 && settings.consumerAssignors == ["range"])
-        #expect(settings.migrationPolicy == .upgrade && settings.consumerAssignmentInterval == .zero)
-        #expect(settings.consumerAssignmentIntervalMax == .seconds(7))
+        #expect(settings.consumer.sessionTimeout == .seconds(46) && settings.consumer.heartbeatInterval == .seconds(6))
+        #expect(settings.consumer.sizeMax == 7 && settings.consumerAssignors == ["range"])
+        #expect(settings.migrationPolicy == .upgrade && settings.consumer.assignmentInterval == .zero)
+        #expect(settings.consumer.assignmentIntervalMax == .seconds(7))
         #expect(
-            settings.consumerSessionTimeoutMin == .seconds(45) && settings.consumerSessionTimeoutMax == .seconds(60))
+            settings.consumer.sessionTimeoutMin == .seconds(45) && settings.consumer.sessionTimeoutMax == .seconds(60))
     }
 }

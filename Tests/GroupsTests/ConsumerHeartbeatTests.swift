@@ -128,7 +128,7 @@ import WireProtocol
 
     @Test func `a full group refuses a new member but not its own`() {
         let harness = ConsumerHarness()
-        harness.settings.consumerSizeMax = 1
+        harness.settings.consumer.sizeMax = 1
         let first = harness.join("m1", instance: "i")
         #expect(harness.join("m2").errorCode == .groupMaxSizeReached)
         #expect(harness.beat("m1", first.memberEpoch, instance: "i").errorCode == .none)

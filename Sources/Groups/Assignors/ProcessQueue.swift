@@ -6,30 +6,9 @@
 struct ProcessQueue {
     private var entries: [(process: Int, load: Double)] = []
 
-    mutating func push(_ process: Int, load: Double) {
-        entries.append((process, load))
-        var child = entries.count - 1
-        while child > 0, entries[child].load < entries[(child - 1) / 2].load {
-            entries.swapAt(child, (child - 1) / 2)
-            child = (child - 1) / 2
-        }
-    }
+    mutating func push(_ process: Int, load: Double) { entries.pushToHeap((process, load)) { $0.load < $1.load } }
 
-    mutating func pop() -> Int? {
-        guard let first = entries.first else { return nil }
-        entries.swapAt(0, entries.count - 1)
-        entries.removeLast()
-        var parent = 0
-        while true {
-            var least = parent
-            for child in [2 * parent + 1, 2 * parent + 2] where child < entries.count && entries[child].load < entries[least].load {
-                least = child
-            }
-            if least == parent { return first.process }
-            entries.swapAt(parent, least)
-            parent = least
-        }
-    }
+    mutating func pop() -> Int? { entries.popFromHeap { $0.load < $1.load }?.process }
 
     /// Sorts `items` as a hash table of Java with this initial capacity lists their keys. Those of one bucket keep their order.
     static func inTableOrder(_ items: [Int], capacity: Int, by key: (Int) -> String) -> [Int] {

@@ -187,32 +187,7 @@ struct MemberHeap {
         self.entries.sort { ($0.load, $0.member) < ($1.load, $1.member) }
     }
 
-    mutating func push(_ load: Int, _ member: Int) {
-        entries.append((load, member))
-        var child = entries.count - 1
-        while child > 0, isLess(child, (child - 1) / 2) {
-            entries.swapAt(child, (child - 1) / 2)
-            child = (child - 1) / 2
-        }
-    }
+    mutating func push(_ load: Int, _ member: Int) { entries.pushToHeap((load, member), by: <) }
 
-    mutating func pop() -> (load: Int, member: Int)? {
-        guard let first = entries.first else { return nil }
-        entries.swapAt(0, entries.count - 1)
-        entries.removeLast()
-        var parent = 0
-        while true {
-            var least = parent
-            for child in [2 * parent + 1, 2 * parent + 2] where child < entries.count && isLess(child, least) {
-                least = child
-            }
-            if least == parent { return first }
-            entries.swapAt(parent, least)
-            parent = least
-        }
-    }
-
-    private func isLess(_ left: Int, _ right: Int) -> Bool {
-        (entries[left].load, entries[left].member) < (entries[right].load, entries[right].member)
-    }
+    mutating func pop() -> (load: Int, member: Int)? { entries.popFromHeap(by: <) }
 }

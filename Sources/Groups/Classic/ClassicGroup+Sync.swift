@@ -136,11 +136,7 @@ extension ClassicGroup {
         let results = identities.map { identity in
             let code = leave(identity, context, &result)
             hasLeft = hasLeft || code == .none
-            return LeaveGroupResponse.MemberResponse {
-                $0.memberId = identity.memberId
-                $0.groupInstanceId = identity.groupInstanceId
-                $0.errorCode = code
-            }
+            return LeaveGroupResponse.MemberResponse(identity, code)
         }
         guard hasLeft else { return results }
         switch state {

@@ -169,10 +169,7 @@ package struct ClassicGroup: Sendable {
     }
 
     private mutating func count(_ protocols: [MemberProtocol], _ change: Int) {
-        for entry in protocols {
-            let count = supported[entry.name, default: 0] + change
-            supported[entry.name] = count == 0 ? nil : count
-        }
+        for entry in protocols { supported.count(entry.name, change) }
     }
 
     /// Starts the session of a member: it ends after `timeout` without a heartbeat.

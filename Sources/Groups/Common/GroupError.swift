@@ -17,6 +17,32 @@ package struct GroupError: Error, Hashable, Sendable {
         GroupError(.unknownMemberId, "Member \(memberId) is not a member of group \(groupId).")
     }
 
+    /// `texts` has the fields of a request with their names; nil where a field may be missing, and is.
+    static func firstEmpty(_ texts: [(text: String?, field: String)]) -> GroupError? {
+        texts.first { $0.text?.utf8.allSatisfy { $0 <= 32 } ?? false }.map {
+            GroupError(.invalidRequest, "\($0.field) can't be empty.")
+        }
+    }
+
+    static func otherKind(_ groupId: String, than kind: String) -> GroupError {
+        GroupError(.groupIdNotFound, "Group \(groupId) is not a \(kind) group.")
+    }
+
+    static func full(_ kind: String, sizeMax: Int) -> GroupError {
+        GroupError(.groupMaxSizeReached, "The \(kind) group has reached its maximum capacity of \(sizeMax) members.")
+    }
+
+    static func unknownInstance(_ instance: String) -> GroupError {
+        GroupError(.unknownMemberId, "Instance id \(instance) is unknown.")
+    }
+
+    static func unreleasedInstance(_ memberId: String, _ instance: String, owner: String) -> GroupError {
+        GroupError(
+            .unreleasedInstanceId,
+            "Static member \(memberId) with instance id \(instance) cannot join the group because the instance id is owned by "
+                + "\(owner) member.")
+    }
+
     static func fencedInstance(_ memberId: String, _ instance: String, by owner: String) -> GroupError {
         GroupError(
             .fencedInstanceId, "Static member \(memberId) with instance id \(instance) was fenced by member \(owner).")

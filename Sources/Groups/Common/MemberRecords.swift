@@ -1,6 +1,7 @@
-// What the records and responses of consumer groups and share groups have in common: keys about one member, and lists of partitions.
+// What the records and responses of several kinds of groups have in common: keys and results for one member, and lists of partitions.
 
 import Basics
+import ClusterImage
 import WireProtocol
 
 /// The key of a record about one member.
@@ -33,8 +34,24 @@ extension ConsumerGroupTargetAssignmentMemberValue.TopicPartition: AssignedTopic
 extension ShareGroupTargetAssignmentMemberValue.TopicPartition: AssignedTopic {}
 extension ShareGroupCurrentMemberAssignmentValue.TopicPartitions: AssignedTopic {}
 extension ShareGroupHeartbeatResponse.TopicPartitions: AssignedTopic {}
+extension ConsumerGroupHeartbeatResponse.TopicPartitions: AssignedTopic {}
+
+/// Partitions of one topic in the description of a group.
+protocol DescribedTopic: AssignedTopic {
+    var topicName: String { get set }
+}
+
+extension ConsumerGroupDescribeResponse.TopicPartitions: DescribedTopic {}
+extension ShareGroupDescribeResponse.TopicPartitions: DescribedTopic {}
 
 extension [Uuid: [Int32]] {
+    /// The target assignment in a record.
+    init(listed: [some AssignedTopic]) {
+        var target: TopicAssignment = [:]
+        for topic in listed where !topic.partitions.isEmpty { target[topic.topicId, default: []] += topic.partitions }
+        self = target.mapValues { $0.sorted() }
+    }
+
     /// The assignment in the form of a record or a response, sorted by topic.
     func listed<Topic: AssignedTopic>() -> [Topic] {
         sorted { $0.key < $1.key }.map { id, partitions in
@@ -43,5 +60,19 @@ extension [Uuid: [Int32]] {
                 $0.partitions = partitions
             }
         }
+    }
+
+    /// The assignment in the form of a description, without deleted topics.
+    func described<Topic: DescribedTopic>(_ image: ClusterImage) -> [Topic] {
+        sorted { $0.key < $1.key }.compactMap { id, partitions in
+            image.topics[id].map { topic in Topic { ($0.topicId, $0.topicName, $0.partitions) = (id, topic.name, partitions) } }
+        }
+    }
+}
+
+extension LeaveGroupResponse.MemberResponse {
+    init(_ identity: LeaveGroupRequest.MemberIdentity, _ code: ErrorCode) {
+        self.init()
+        (memberId, groupInstanceId, errorCode) = (identity.memberId, identity.groupInstanceId, code)
     }
 }

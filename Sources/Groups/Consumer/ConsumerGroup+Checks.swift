@@ -12,13 +12,10 @@ extension ConsumerGroup {
         // Since version 1 the client makes the member id (KIP-1082).
         let needsId = version >= 1 || request.memberEpoch > 0 || request.memberEpoch == ConsumerGroupMember.leaving
         let texts: [(String?, String)] = [
-            (needsId ? request.memberId : nil, "MemberId can't be empty."),
-            (request.groupId, "GroupId can't be empty."),
-            (request.instanceId, "InstanceId can't be empty."), (request.rackId, "RackId can't be empty."),
+            (needsId ? request.memberId : nil, "MemberId"), (request.groupId, "GroupId"), (request.instanceId, "InstanceId"),
+            (request.rackId, "RackId"),
         ]
-        for (text, message) in texts {
-            if let text, text.utf8.allSatisfy({ $0 <= 32 }) { return GroupError(.invalidRequest, message) }
-        }
+        if let error = GroupError.firstEmpty(texts) { return error }
         if let message = epochError(request) { return GroupError(.invalidRequest, message) }
         if let name = request.serverAssignor, !settings.consumerAssignors.contains(name) {
             let names = settings.consumerAssignors.joined(separator: ", ")
@@ -79,10 +76,8 @@ extension ConsumerGroup {
     /// Throws if the group is full, unless it has the member already, by member id or instance id.
     func checkRoom(for memberId: String, instance: String?, _ settings: GroupSettings) throws(GroupError) {
         if let instance, staticMembers[instance] != nil { return }
-        guard members.count >= settings.consumerSizeMax, members[memberId] == nil else { return }
-        throw GroupError(
-            .groupMaxSizeReached,
-            "The consumer group has reached its maximum capacity of \(settings.consumerSizeMax) members.")
+        guard members.count >= settings.consumer.sizeMax, members[memberId] == nil else { return }
+        throw .full("consumer", sizeMax: settings.consumer.sizeMax)
     }
 
     /// Throws if a new expression is not valid.

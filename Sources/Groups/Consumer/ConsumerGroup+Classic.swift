@@ -166,8 +166,7 @@ extension ConsumerGroup {
             let response = SyncGroupResponse {
                 $0.protocolType = request.protocolType
                 $0.protocolName = request.protocolName
-                $0.assignment = ConsumerProtocol.encode(
-                    member.assigned.mapValues { $0.keys.sorted() }, version: version ?? 0, context.image)
+                $0.assignment = ConsumerProtocol.encode(member.assignedPartitions, version: version ?? 0, context.image)
             }
             result.answer(token, response)
         } catch {
@@ -237,11 +236,7 @@ extension ConsumerGroup {
                 leaving.insert(memberId)
                 history.record(.memberLeft, member: memberId, identity.reason ?? "it left", context.moment)
             }
-            return LeaveGroupResponse.MemberResponse {
-                $0.memberId = identity.memberId
-                $0.groupInstanceId = identity.groupInstanceId
-                $0.errorCode = code
-            }
+            return LeaveGroupResponse.MemberResponse(identity, code)
         }
         return (results, remove(leaving, context, &result))
     }
@@ -264,23 +259,14 @@ extension ConsumerGroupMember {
         var member = self
         member.instanceId = request.groupInstanceId ?? instanceId
         if let rack = subscription.rackId, !rack.isEmpty { member.rackId = rack }
-        // Version 0 has only the session timeout, which counts for both.
-        member.rebalanceTimeoutMs =
-            request.rebalanceTimeoutMs < 0 ? request.sessionTimeoutMs : request.rebalanceTimeoutMs
+        member.rebalanceTimeoutMs = request.effectiveRebalanceTimeout
         member.topics = subscription.topics.sortedUnique()
         member.pattern = ""
         member.clientId = client.id
         member.clientHost = client.host
-        member.classic = .init {
-            $0.sessionTimeoutMs = request.sessionTimeoutMs
-            $0.supportedProtocols = request.protocols.map { entry in
-                ConsumerGroupMemberMetadataValue.ClassicProtocol {
-                    $0.name = entry.name
-                    // Copied out of the request's buffer.
-                    $0.metadata = ByteSlice(entry.metadata.array)
-                }
-            }
-        }
+        // Copied out of the request's buffer.
+        let protocols = request.protocols.map { MemberProtocol(name: $0.name, metadata: ByteSlice($0.metadata.array)) }
+        member.classic = .init(sessionTimeoutMs: request.sessionTimeoutMs, protocols: protocols)
         return member
     }
 }

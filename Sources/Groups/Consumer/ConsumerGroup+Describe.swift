@@ -13,14 +13,7 @@ extension ConsumerGroup {
         return members.values.allSatisfy { $0.isReconciled(to: targetEpoch) } ? "Stable" : "Reconciling"
     }
 
-    package var listed: ListGroupsResponse.ListedGroup {
-        ListGroupsResponse.ListedGroup {
-            $0.groupId = id
-            $0.protocolType = "consumer"
-            $0.groupState = stateName
-            $0.groupType = "consumer"
-        }
-    }
+    package var listed: ListGroupsResponse.ListedGroup { .init(id, type: "consumer", state: stateName) }
 
     /// Returns the description for ConsumerGroupDescribe, without partitions of deleted topics.
     package func described(_ context: GroupContext) -> ConsumerGroupDescribeResponse.DescribedGroup {
@@ -46,25 +39,9 @@ extension ConsumerGroup {
             $0.clientHost = member.clientHost
             $0.subscribedTopicNames = member.topics
             $0.subscribedTopicRegex = member.pattern
-            $0.assignment = ConsumerGroup.listed(member.assigned.mapValues { $0.keys.sorted() }, image)
-            $0.targetAssignment = ConsumerGroup.listed(targets[member.id] ?? [:], image)
+            $0.assignment.topicPartitions = member.assignedPartitions.described(image)
+            $0.targetAssignment.topicPartitions = (targets[member.id] ?? [:]).described(image)
             $0.memberType = member.usesClassicProtocol ? 0 : 1
-        }
-    }
-
-    private static func listed(
-        _ assignment: TopicAssignment, _ image: ClusterImage
-    ) -> ConsumerGroupDescribeResponse.Assignment {
-        ConsumerGroupDescribeResponse.Assignment {
-            $0.topicPartitions = assignment.sorted { $0.key < $1.key }.compactMap { id, partitions in
-                image.topics[id].map { topic in
-                    ConsumerGroupDescribeResponse.TopicPartitions {
-                        $0.topicId = id
-                        $0.topicName = topic.name
-                        $0.partitions = partitions
-                    }
-                }
-            }
         }
     }
 }

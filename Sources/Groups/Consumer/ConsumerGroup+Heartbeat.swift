@@ -54,7 +54,7 @@ extension ConsumerGroup {
         memberReported(memberId)
         let hasChanged = reconcile(memberId, owned: owned, context, &result)
         recordHeartbeat(memberId, context)
-        timers.set(.session, memberId, context.moment.now + context.settings.consumerSessionTimeout)
+        timers.set(.session, memberId, context.moment.now + context.settings.consumer.sessionTimeout)
         // These timeouts are for classic members; it may have been one until now.
         timers.cancel(.join, memberId)
         timers.cancel(.sync, memberId)
@@ -70,16 +70,9 @@ extension ConsumerGroup {
         return ConsumerGroupHeartbeatResponse {
             $0.memberId = memberId
             $0.memberEpoch = member?.epoch ?? 0
-            $0.heartbeatIntervalMs = Int32(clamping: context.settings.consumerHeartbeatInterval.wholeMilliseconds)
+            $0.heartbeatIntervalMs = Int32(clamping: context.settings.consumer.heartbeatInterval.wholeMilliseconds)
             guard request.memberEpoch == ConsumerGroupMember.joining || hasAllFields || sendsAssignment else { return }
-            $0.assignment = .init {
-                $0.topicPartitions = (member?.assigned ?? [:]).sorted { $0.key < $1.key }.map { id, partitions in
-                    ConsumerGroupHeartbeatResponse.TopicPartitions {
-                        $0.topicId = id
-                        $0.partitions = partitions.keys.sorted()
-                    }
-                }
-            }
+            $0.assignment = .init { $0.topicPartitions = (member?.assignedPartitions ?? [:]).listed() }
         }
     }
 
@@ -103,10 +96,7 @@ extension ConsumerGroup {
             guard let known else { return (members[memberId] ?? ConsumerGroupMember(id: memberId), nil) }
             // A member of the consumer protocol can get an instance id only after its owner has left.
             if !usesClassicProtocol, !known.usesClassicProtocol, known.epoch != ConsumerGroupMember.leavingTemporarily {
-                throw GroupError(
-                    .unreleasedInstanceId,
-                    "Static member \(memberId) with instance id \(instance) cannot join the group because the instance "
-                        + "id is owned by \(known.id) member.")
+                throw .unreleasedInstance(memberId, instance, owner: known.id)
             }
             return (ConsumerGroupMember(known, id: memberId), known)
         }
@@ -117,9 +107,7 @@ extension ConsumerGroup {
 
     /// Returns the static member with this instance id. Throws if it has another member id.
     func staticMember(_ instance: String, _ memberId: String) throws(GroupError) -> ConsumerGroupMember {
-        guard let known = staticMembers[instance].flatMap({ members[$0] }) else {
-            throw GroupError(.unknownMemberId, "Instance id \(instance) is unknown.")
-        }
+        guard let known = staticMembers[instance].flatMap({ members[$0] }) else { throw .unknownInstance(instance) }
         guard known.id == memberId else { throw .fencedInstance(memberId, instance, by: known.id) }
         return known
     }

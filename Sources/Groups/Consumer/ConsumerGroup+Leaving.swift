@@ -112,7 +112,7 @@ extension ConsumerGroup {
     }
 
     func sessionTimeout(of member: ConsumerGroupMember, _ context: GroupContext) -> Duration {
-        guard let classic = member.classic else { return context.settings.consumerSessionTimeout }
+        guard let classic = member.classic else { return context.settings.consumer.sessionTimeout }
         return .milliseconds(Int64(classic.sessionTimeoutMs))
     }
 

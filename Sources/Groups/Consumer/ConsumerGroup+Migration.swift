@@ -101,9 +101,7 @@ extension ConsumerGroup {
         var trial = GroupResult()
         do throws(GroupError) {
             if let error = requestError(for: request, version: client.version, settings) { throw error }
-            guard request.memberEpoch == ConsumerGroupMember.joining else {
-                throw GroupError(.groupIdNotFound, "Group \(groupId) is not a consumer group.")
-            }
+            guard request.memberEpoch == ConsumerGroupMember.joining else { throw .otherKind(groupId, than: "consumer") }
             try checkUpgrade(groupId, classic, settings)
             var group = try converted(groupId, classic, context, &trial)
             group.history = history
@@ -133,7 +131,7 @@ extension ConsumerGroup {
             problem = "online upgrade is disabled"
         } else if classic.protocolType != ConsumerProtocol.type {
             problem = "the group does not use the consumer embedded protocol"
-        } else if classic.members.count > settings.consumerSizeMax {
+        } else if classic.members.count > settings.consumer.sizeMax {
             problem = "the group size exceeds the consumer group maximum size"
         } else {
             return
@@ -200,15 +198,7 @@ extension ConsumerGroup {
         new.clientHost = member.clientHost
         new.topics = subscription.topics.sortedUnique()
         new.assigned = partitions.assigned.mapValues { Dictionary(uniqueKeysWithValues: $0.map { ($0, new.epoch) }) }
-        new.classic = .init {
-            $0.sessionTimeoutMs = member.sessionTimeoutMs
-            $0.supportedProtocols = member.protocols.map { entry in
-                ConsumerGroupMemberMetadataValue.ClassicProtocol {
-                    $0.name = entry.name
-                    $0.metadata = entry.metadata
-                }
-            }
-        }
+        new.classic = .init(sessionTimeoutMs: member.sessionTimeoutMs, protocols: member.protocols)
         return new
     }
 

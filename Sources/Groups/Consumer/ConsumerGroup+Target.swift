@@ -52,7 +52,7 @@ extension ConsumerGroup {
 
     /// Makes a target assignment for the group epoch if there is none and the assignment interval has passed.
     mutating func updateTarget(_ context: GroupContext, _ result: inout GroupResult) {
-        let interval = context.settings.consumerAssignmentInterval
+        let interval = context.settings.consumer.assignmentInterval
         guard targetEpoch < epoch, context.moment.mayAssign(after: targetTimestamp, interval) else { return }
         makeTarget(context, &result)
     }

@@ -139,7 +139,7 @@ package struct ConsumerGroup: Sendable {
         case .target(_, let value):
             targetEpoch = value?.assignmentEpoch ?? -1
             targetTimestamp = value?.assignmentTimestamp ?? 0
-        case .memberTarget(let key, let value): targets[key.memberId] = value.map(Self.target)
+        case .memberTarget(let key, let value): targets[key.memberId] = value.map { TopicAssignment(listed: $0.topicPartitions) }
         case .memberCurrent(let key, let value): replay(key, value)
         case .pattern(let key, let value): replay(key, value)
         default: break
@@ -164,14 +164,6 @@ package struct ConsumerGroup: Sendable {
             ResolvedPattern(topics: Set($0.topics), version: $0.version, timestamp: $0.timestamp)
         }
         for topic in patterns[key.regularExpression]?.topics ?? [] { subscribedTopics.count(topic, 1) }
-    }
-
-    private static func target(_ value: ConsumerGroupTargetAssignmentMemberValue) -> TopicAssignment {
-        var target: TopicAssignment = [:]
-        for topic in value.topicPartitions where !topic.partitions.isEmpty {
-            target[topic.topicId, default: []] += topic.partitions
-        }
-        return target.mapValues { $0.sorted() }
     }
 
     /// Replaces or removes the member with this id, and updates the derived state.
@@ -214,7 +206,7 @@ package struct ConsumerGroup: Sendable {
 
 extension [String: Int] {
     /// Changes a count, and removes it at 0.
-    fileprivate mutating func count(_ key: String, _ change: Int) {
+    mutating func count(_ key: String, _ change: Int) {
         let count = self[key, default: 0] + change
         self[key] = count == 0 ? nil : count
     }

@@ -61,6 +61,9 @@ package struct ConsumerGroupMember: Sendable, Equatable {
 
     package var usesClassicProtocol: Bool { classic != nil }
 
+    /// The assigned partitions, without their epochs.
+    var assignedPartitions: TopicAssignment { assigned.mapValues { $0.keys.sorted() } }
+
     /// The partitions that the member may fetch: those assigned to it, and those that it has still to revoke.
     var ownedPartitions: TopicAssignment {
         let all = assigned.merging(revoking) { $0.merging($1) { given, _ in given } }
@@ -155,5 +158,13 @@ package struct ConsumerGroupMember: Sendable, Equatable {
                 $0.assignmentEpochs = ascending.map(\.value)
             }
         }
+    }
+}
+
+extension ConsumerGroupMemberMetadataValue.ClassicMemberMetadata {
+    init(sessionTimeoutMs: Int32, protocols: [MemberProtocol]) {
+        self.init()
+        self.sessionTimeoutMs = sessionTimeoutMs
+        supportedProtocols = protocols.map { entry in .init { ($0.name, $0.metadata) = (entry.name, entry.metadata) } }
     }
 }

@@ -9,14 +9,7 @@ extension ShareGroup {
     /// The state of the group, in Kafka's words.
     package var stateName: String { isDeleted ? "Dead" : members.isEmpty ? "Empty" : "Stable" }
 
-    package var listed: ListGroupsResponse.ListedGroup {
-        ListGroupsResponse.ListedGroup {
-            $0.groupId = id
-            $0.protocolType = "share"
-            $0.groupState = stateName
-            $0.groupType = "share"
-        }
-    }
+    package var listed: ListGroupsResponse.ListedGroup { .init(id, type: "share", state: stateName) }
 
     /// Returns the description for ShareGroupDescribe, without partitions of deleted topics.
     func described(_ context: GroupContext) -> ShareGroupDescribeResponse.DescribedGroup {
@@ -34,21 +27,7 @@ extension ShareGroup {
                     $0.clientId = member.clientId
                     $0.clientHost = member.clientHost
                     $0.subscribedTopicNames = member.topics
-                    $0.assignment = ShareGroup.listed(member.assigned, context.image)
-                }
-            }
-        }
-    }
-
-    private static func listed(_ assignment: TopicAssignment, _ image: ClusterImage) -> ShareGroupDescribeResponse.Assignment {
-        ShareGroupDescribeResponse.Assignment {
-            $0.topicPartitions = assignment.sorted { $0.key < $1.key }.compactMap { id, partitions in
-                image.topics[id].map { topic in
-                    ShareGroupDescribeResponse.TopicPartitions {
-                        $0.topicId = id
-                        $0.topicName = topic.name
-                        $0.partitions = partitions
-                    }
+                    $0.assignment.topicPartitions = member.assigned.described(context.image)
                 }
             }
         }

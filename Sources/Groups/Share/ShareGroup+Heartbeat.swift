@@ -44,9 +44,7 @@ extension ShareGroup {
             return (response, nil)
         }
         guard known != nil || members.count < context.settings.share.sizeMax else {
-            throw GroupError(
-                .groupMaxSizeReached,
-                "The share group has reached its maximum capacity of \(context.settings.share.sizeMax) members.")
+            throw .full("share", sizeMax: context.settings.share.sizeMax)
         }
         guard known != nil || request.memberEpoch == ShareGroupMember.joining else { throw .unknownMember(request.memberId, id) }
         let before = known ?? ShareGroupMember(id: request.memberId)
@@ -132,13 +130,8 @@ extension ShareGroup {
 
     /// Returns the error of a request that is invalid for any group; nil if it is valid.
     static func requestError(for request: ShareGroupHeartbeatRequest, _ settings: GroupSettings) -> GroupError? {
-        let texts: [(String?, String)] = [
-            (request.memberId, "MemberId can't be empty."), (request.groupId, "GroupId can't be empty."),
-            (request.rackId, "RackId can't be empty."),
-        ]
-        for (text, message) in texts {
-            if let text, text.utf8.allSatisfy({ $0 <= 32 }) { return GroupError(.invalidRequest, message) }
-        }
+        let texts: [(String?, String)] = [(request.memberId, "MemberId"), (request.groupId, "GroupId"), (request.rackId, "RackId")]
+        if let error = GroupError.firstEmpty(texts) { return error }
         if request.memberEpoch == ShareGroupMember.joining, request.subscribedTopicNames?.isEmpty ?? true {
             return GroupError(.invalidRequest, "SubscribedTopicNames must be set in first request.")
         }

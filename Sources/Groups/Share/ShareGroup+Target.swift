@@ -106,7 +106,7 @@ extension ShareGroup {
     }
 
     private func isUnderWay(_ attempt: StateAttempt, _ context: GroupContext) -> Bool {
-        attempt.since + context.settings.share.initializeRetryInterval > context.moment.now
+        attempt.since + context.settings.shareInitializeRetryInterval > context.moment.now
     }
 
     /// Whether states begin or are deleted at this moment.

@@ -81,11 +81,7 @@ package struct ShareGroup: Sendable {
             targetEpoch = value?.assignmentEpoch ?? -1
             targetTimestamp = value?.assignmentTimestamp ?? 0
         case .shareMemberTarget(let key, let value):
-            var target: TopicAssignment = [:]
-            for topic in value?.topicPartitions ?? [] where !topic.partitions.isEmpty {
-                target[topic.topicId, default: []] += topic.partitions
-            }
-            targets[key.memberId] = value == nil ? nil : target.mapValues { $0.sorted() }
+            targets[key.memberId] = value.map { TopicAssignment(listed: $0.topicPartitions) }
         case .shareMemberCurrent(let key, let value):
             guard value != nil || members[key.memberId] != nil else { return }
             var member = members[key.memberId] ?? ShareGroupMember(id: key.memberId)
@@ -97,14 +93,9 @@ package struct ShareGroup: Sendable {
     }
 
     private mutating func put(_ memberId: String, _ member: ShareGroupMember?) {
-        for topic in members[memberId]?.topics ?? [] { count(topic, -1) }
+        for topic in members[memberId]?.topics ?? [] { subscribedTopics.count(topic, -1) }
         members[memberId] = member
-        for topic in member?.topics ?? [] { count(topic, 1) }
-    }
-
-    private mutating func count(_ topic: String, _ change: Int) {
-        let count = subscribedTopics[topic, default: 0] + change
-        subscribedTopics[topic] = count == 0 ? nil : count
+        for topic in member?.topics ?? [] { subscribedTopics.count(topic, 1) }
     }
 
     /// A coordinator has read the group from its log. Topics may have been deleted while nobody coordinated the group.

@@ -18,9 +18,7 @@ extension StreamsGroup {
             (request.memberId, "MemberId"), (request.groupId, "GroupId"), (request.instanceId, "InstanceId"),
             (request.rackId, "RackId"),
         ]
-        for (text, field) in texts where text?.utf8.allSatisfy({ $0 <= 32 }) ?? false {
-            throw GroupError(.invalidRequest, "\(field) can't be empty.")
-        }
+        if let error = GroupError.firstEmpty(texts) { throw error }
         if let message = epochError(request) { throw GroupError(.invalidRequest, message) }
         let lists = [request.activeTasks, request.standbyTasks, request.warmupTasks].count { $0 != nil }
         guard lists == 0 || lists == 3 else {
@@ -86,19 +84,14 @@ extension StreamsGroup {
         }
         guard let instance = request.instanceId, let former = staticMembers[instance].flatMap({ members[$0] }) else {
             guard members[memberId] != nil || members.count < settings.streams.sizeMax else {
-                throw GroupError(
-                    .groupMaxSizeReached,
-                    "The streams group has reached its maximum capacity of \(settings.streams.sizeMax) members.")
+                throw .full("streams", sizeMax: settings.streams.sizeMax)
             }
             return (members[memberId] ?? StreamsMember(id: memberId), nil)
         }
         // The response to its join was lost, or it was fenced.
         if former.id == memberId, former.epoch != ConsumerGroupMember.leavingTemporarily { return (former, nil) }
         guard former.epoch == ConsumerGroupMember.leavingTemporarily else {
-            throw GroupError(
-                .unreleasedInstanceId,
-                "Static member \(memberId) with instance id \(instance) cannot join the group because the instance id is owned by "
-                    + "\(former.id) member.")
+            throw .unreleasedInstance(memberId, instance, owner: former.id)
         }
         guard former.id == memberId || members[memberId] == nil else {
             throw GroupError(.invalidRequest, "Member \(memberId) cannot take the instance id \(instance): it is a member already.")
@@ -111,9 +104,7 @@ extension StreamsGroup {
     /// Returns a member that has joined before. Throws if its instance id belongs to another one.
     func knownMember(_ memberId: String, instance: String?) throws(GroupError) -> StreamsMember {
         if let instance {
-            guard let owner = staticMembers[instance] else {
-                throw GroupError(.unknownMemberId, "Instance id \(instance) is unknown.")
-            }
+            guard let owner = staticMembers[instance] else { throw .unknownInstance(instance) }
             guard owner == memberId else { throw .fencedInstance(memberId, instance, by: owner) }
         }
         guard let member = members[memberId] else { throw .unknownMember(memberId, id) }

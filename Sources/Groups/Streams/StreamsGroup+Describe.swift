@@ -25,12 +25,7 @@ extension StreamsGroup {
         return members.values.allSatisfy { $0.isReconciled(to: targetEpoch) } ? "Stable" : "Reconciling"
     }
 
-    var listed: ListGroupsResponse.ListedGroup {
-        ListGroupsResponse.ListedGroup {
-            ($0.groupId, $0.groupState) = (id, stateName)
-            ($0.protocolType, $0.groupType) = ("streams", "streams")
-        }
-    }
+    var listed: ListGroupsResponse.ListedGroup { .init(id, type: "streams", state: stateName) }
 
     var sample: StreamsSample {
         var sample = StreamsSample(group: id)

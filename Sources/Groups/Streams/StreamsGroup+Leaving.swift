@@ -33,18 +33,16 @@ extension StreamsGroup {
         _ identities: [LeaveGroupRequest.MemberIdentity], _ context: GroupContext, _ result: inout GroupResult
     ) -> [LeaveGroupResponse.MemberResponse] {
         identities.map { identity in
-            var response = LeaveGroupResponse.MemberResponse()
-            (response.memberId, response.groupInstanceId) = (identity.memberId, identity.groupInstanceId)
             // A tool may name a static member by its instance id alone.
             let memberId = identity.memberId.isEmpty ? identity.groupInstanceId.flatMap { staticMembers[$0] } : identity.memberId
             do throws(GroupError) {
                 let member = try knownMember(memberId ?? "", instance: identity.groupInstanceId)
                 history.record(.memberLeft, member: member.id, identity.reason ?? "a tool has removed it", context.moment)
                 remove(member.id, context, &result)
+                return LeaveGroupResponse.MemberResponse(identity, .none)
             } catch {
-                response.errorCode = error.code
+                return LeaveGroupResponse.MemberResponse(identity, error.code)
             }
-            return response
         }
     }
 

@@ -174,10 +174,8 @@ extension WriteShareGroupStateRequest.PartitionData: ShareStateQuestion {
     ) -> ShareStateResult {
         let batches = stateBatches.compactMap { ShareStateBatch($0) }
         guard batches.count == stateBatches.count else {
-            var result = ShareStateResult()
-            result.answer(
-                token, .refused(.invalidRequest, reason: "A range of records has wrong offsets or a state that is not stored."))
-            return result
+            let reason = "A range of records has wrong offsets or a state that is not stored."
+            return .answering(token, .refused(.invalidRequest, reason: reason))
         }
         let change = ShareStateChange(
             stateEpoch: stateEpoch, leaderEpoch: leaderEpoch, startOffset: startOffset.ifNotNegative,

@@ -21,7 +21,7 @@ final class ConsumerHarness {
 
     /// The group assigns with every change, unless a test says otherwise.
     init(topics: [(String, Int32)] = [("a", 3), ("b", 3)], assignmentInterval: Duration = .zero) {
-        settings.consumerAssignmentInterval = assignmentInterval
+        settings.consumer.assignmentInterval = assignmentInterval
         for (index, topic) in topics.enumerated() {
             ConsumerHarness.add(ConsumerHarness.id(index), topic.0, topic.1, to: &image)
         }

@@ -23,7 +23,7 @@ final class GroupTranscript {
     /// The topic `t` has four partitions.
     init(_ title: String) {
         text = Transcript(title)
-        coordinator = TestCoordinator(topics: []) { $0.consumerAssignmentInterval = .zero }
+        coordinator = TestCoordinator(topics: []) { $0.consumer.assignmentInterval = .zero }
         var image = coordinator.core.image
         ConsumerHarness.add(GroupTranscript.topic, "t", 4, to: &image)
         coordinator.take(coordinator.core.applyImage(image, coordinator.moment))
