@@ -15,13 +15,13 @@ import WireProtocol
 
 enum AmqpManagement {
     /// For GET. The caller has checked for DESCRIBE_CONFIGS on the cluster.
-    static func explain(_ names: [String], _ call: Call, _ completion: @escaping ([String: Explanations.Result]) -> Void) {
+    static func explain(_ names: [String], _ call: Call, _ completion: @escaping ([Explanations.Result]) -> Void) {
         // One answer only: a request may name many resources.
-        guard let name = names.first, name.hasPrefix("GET ") else { return completion([:]) }
+        guard let name = names.first, name.hasPrefix("GET ") else { return completion([]) }
         serve(name, body: "", mayChange: call.access?.allows(.alterConfigs, .cluster, isListing: true) ?? true, call) {
             // Clients sort entries by their names.
             let entries = $0.wirePieces.enumerated().map { (name: "\(1_000_000 + $0)", value: $1) }
-            completion([name: Explanations.result(DescribeConfigsRequest.amqpType, name, entries)])
+            completion([Explanations.result(DescribeConfigsRequest.amqpType, name, entries)])
         }
     }
 

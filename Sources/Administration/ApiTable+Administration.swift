@@ -1,7 +1,9 @@
 // The APIs by which people and their tools look after a cluster, beside those of `Serving`.
 
+import ClusterImage
 import Metadata
 import Monitoring
+import Replicas
 package import Serving
 import WireProtocol
 
@@ -10,7 +12,7 @@ extension ApiTable {
     package static let complete = ApiTable(adding: administration + ClientRequests.all.map { forClients($0) })
 
     private static let administration: [Api] = [
-        Api(DescribeClientQuotasRequest.self, DescribeClientQuotasHandler.handle),
+        Api(DescribeClientQuotasRequest.self) { request, call in call.answer(call.shard.view.image.quotas.describe(request)) },
         Api(DescribeDelegationTokenRequest.self, DelegationTokensHandler.describe),
         Api(DeleteRecordsRequest.self, length: .long) { DeleteRecordsOperation($0, $1).start() },
         Api(DescribeAclsRequest.self, AclsHandler.describe),

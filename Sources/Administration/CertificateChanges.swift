@@ -106,14 +106,7 @@ extension AlterRequest {
 
     func respond(_ response: Response?, adding failures: [AlterFailure]) -> Response {
         var whole = response ?? Response()
-        whole.responses += failures.map { failure in
-            Response.ResourceResult {
-                $0.errorCode = failure.code
-                $0.errorMessage = failure.text
-                $0.resourceType = failure.resource.kind.rawValue
-                $0.resourceName = failure.resource.name
-            }
-        }
+        whole.responses += failures.map { .init($0.resource.kind.rawValue, $0.resource.name, $0.code, $0.text) }
         return whole
     }
 }

@@ -56,13 +56,10 @@ enum ClientMetricsHandler {
 ///
 /// `value.<number>`: name, labels and value of a metric
 enum ClientMetricsExplanation {
-    static func explain(_ names: [String], _ call: Call, _ completion: @escaping ([String: Explanations.Result]) -> Void) {
+    static func explain(_ names: [String], _ call: Call, _ completion: @escaping ([Explanations.Result]) -> Void) {
         let listed = call.shard.server.telemetry.withLock(\.clients)
         let unpackedMax = call.shard.node.configuration.int("telemetry.max.bytes")
-        call.runOnPool(
-            {
-                Dictionary(names.map { ($0, explanation(of: $0, listed, unpackedMax)) }) { first, _ in first }
-            }, then: completion)
+        call.runOnPool({ names.map { explanation(of: $0, listed, unpackedMax) } }, then: completion)
     }
 
     private static func explanation(of name: String, _ listed: [TelemetryTable.Listed], _ unpackedMax: Int) -> Explanations.Result {

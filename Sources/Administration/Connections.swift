@@ -18,11 +18,10 @@ enum ConnectionExplanation {
     /// The names of all entries begin with this.
     static let prefix = "connection."
 
-    static func explain(_ names: [String], _ call: Call, _ completion: @escaping ([String: Explanations.Result]) -> Void) {
+    static func explain(_ names: [String], _ call: Call, _ completion: @escaping ([Explanations.Result]) -> Void) {
         each(call, { $0.connections.descriptions }) { parts in
             let entries = parts.flatMap(\.self).sorted { $0.number < $1.number }.map { (prefix + "\($0.number)", $0.text) }
-            let type = DescribeConfigsRequest.connectionsType
-            completion(Dictionary(names.map { ($0, Explanations.result(type, $0, entries)) }) { first, _ in first })
+            completion(names.map { Explanations.result(DescribeConfigsRequest.connectionsType, $0, entries) })
         }
     }
 
@@ -52,19 +51,7 @@ enum ConnectionChanges {
         guard let resource = request.resources.first, resource.resourceType == DescribeConfigsRequest.connectionsType else {
             return false
         }
-        func answer(_ code: ErrorCode, _ message: String? = nil) {
-            call.answer(
-                IncrementalAlterConfigsResponse {
-                    $0.responses = [
-                        IncrementalAlterConfigsResponse.AlterConfigsResourceResponse {
-                            $0.errorCode = code
-                            $0.errorMessage = message
-                            $0.resourceType = resource.resourceType
-                            $0.resourceName = resource.resourceName
-                        }
-                    ]
-                })
-        }
+        func answer(_ code: ErrorCode, _ message: String? = nil) { call.answer(resource, code, message) }
         guard call.access?.allows(.alter, .cluster) ?? true else {
             answer(.clusterAuthorizationFailed, ErrorCode.clusterAuthorizationFailed.message)
             return true
@@ -90,6 +77,14 @@ enum ConnectionChanges {
             answer(isDone ? .none : .invalidRequest, isDone ? nil : "The connection has ended before.")
         }
         return true
+    }
+}
+
+extension Call {
+    /// Responds to an IncrementalAlterConfigs request with the result of one resource.
+    func answer(_ resource: IncrementalAlterConfigsRequest.AlterConfigsResource, _ code: ErrorCode, _ message: String?) {
+        answer(
+            IncrementalAlterConfigsResponse { $0.responses = [.init(resource.resourceType, resource.resourceName, code, message)] })
     }
 }
 

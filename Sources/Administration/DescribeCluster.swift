@@ -66,7 +66,7 @@ enum DescribeClusterHandler {
             $0.clusterId = view.image.clusterId
             $0.controllerId = view.contact(for: call.shard.node.nodeId).rawValue
             for broker in brokers.sorted(by: { $0.id < $1.id }) {
-                guard let endpoint = call.shard.server.endpoint(of: broker, for: call.context) else { continue }
+                guard let endpoint = broker.endpoint(call.context.origin.listener) else { continue }
                 $0.brokers.append(
                     DescribeClusterResponse.DescribeClusterBroker {
                         $0.brokerId = broker.id.rawValue

@@ -35,29 +35,17 @@ enum DescribeConfigsHandler {
         _ resource: DescribeConfigsRequest.DescribeConfigsResource, _ description: ConfigurationDescription,
         _ call: Call
     ) -> DescribeConfigsResponse.DescribeConfigsResult {
-        var result = DescribeConfigsResponse.DescribeConfigsResult {
-            $0.resourceType = resource.resourceType
-            $0.resourceName = resource.resourceName
+        let (type, name) = (resource.resourceType, resource.resourceName)
+        guard let kind = ConfigurationResource.Kind(rawValue: type) else {
+            return .init(type, name, .invalidRequest, "Unsupported resource type: \(type)")
         }
-        guard let kind = ConfigurationResource.Kind(rawValue: resource.resourceType) else {
-            result.errorCode = .invalidRequest
-            result.errorMessage = "Unsupported resource type: \(resource.resourceType)"
-            return result
-        }
-        if let (code, message) = resourceError(kind, resource.resourceName, call) {
-            result.errorCode = code
-            result.errorMessage = message
-            return result
-        }
-        var entries =
-            kind == .brokerLogger
-            ? LoggerLevels.entries(call.shard.logger) : description.entries(kind, resource.resourceName)
+        if let (code, message) = resourceError(kind, name, call) { return .init(type, name, code, message) }
+        var entries = kind == .brokerLogger ? LoggerLevels.entries(call.shard.logger) : description.entries(kind, name)
         if let keys = resource.configurationKeys, !keys.isEmpty {
             let wanted = Set(keys)
             entries.removeAll { !wanted.contains($0.name) }
         }
-        result.configs = entries
-        return result
+        return .init { ($0.resourceType, $0.resourceName, $0.configs) = (type, name, entries) }
     }
 
     private static func resourceError(

@@ -43,12 +43,7 @@ enum LoggerLevels {
                 : counts[resource.resourceName, default: 0] > 1
                     ? (.invalidRequest, "Each resource must appear at most once.") : error(for: resource, call)
             if failure == nil, !request.validateOnly { apply(resource, call.shard.logger) }
-            return Result {
-                $0.errorCode = failure?.0 ?? .none
-                $0.errorMessage = failure?.1
-                $0.resourceType = resource.resourceType
-                $0.resourceName = resource.resourceName
-            }
+            return Result(resource.resourceType, resource.resourceName, failure?.0 ?? .none, failure?.1)
         }
         var rest = request
         rest.resources.removeAll(where: isLogger)

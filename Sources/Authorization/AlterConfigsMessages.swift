@@ -15,16 +15,23 @@ package protocol AlteredResource {
     var configs: [Setting] { get }
 }
 
-/// What became of the new settings of one resource.
-package protocol AlteredResourceResult: WireStruct {
-    var errorCode: ErrorCode { get set }
-    var errorMessage: String? { get set }
+/// The result for one resource: what became of its new settings, or its description.
+package protocol ConfigResult: ExplainedResult {
     var resourceType: Int8 { get set }
     var resourceName: String { get set }
 }
 
+extension ConfigResult {
+    package init(_ type: Int8, _ name: String, _ code: ErrorCode, _ message: String?) {
+        self.init()
+        (resourceType, resourceName, errorCode, errorMessage) = (type, name, code, message)
+    }
+}
+
+extension DescribeConfigsResponse.DescribeConfigsResult: ConfigResult {}
+
 package protocol AlterConfigsResponseMessage: ResponseMessage {
-    associatedtype ResourceResult: AlteredResourceResult
+    associatedtype ResourceResult: ConfigResult
     var responses: [ResourceResult] { get set }
 }
 
@@ -36,12 +43,12 @@ package protocol AlterConfigsRequestMessage: RequestMessage where Response: Alte
 
 extension AlterConfigsRequest.AlterableConfig: AlteredSetting {}
 extension AlterConfigsRequest.AlterConfigsResource: AlteredResource {}
-extension AlterConfigsResponse.AlterConfigsResourceResponse: AlteredResourceResult {}
+extension AlterConfigsResponse.AlterConfigsResourceResponse: ConfigResult {}
 extension AlterConfigsResponse: AlterConfigsResponseMessage {}
 extension AlterConfigsRequest: AlterConfigsRequestMessage {}
 
 extension IncrementalAlterConfigsRequest.AlterableConfig: AlteredSetting {}
 extension IncrementalAlterConfigsRequest.AlterConfigsResource: AlteredResource {}
-extension IncrementalAlterConfigsResponse.AlterConfigsResourceResponse: AlteredResourceResult {}
+extension IncrementalAlterConfigsResponse.AlterConfigsResourceResponse: ConfigResult {}
 extension IncrementalAlterConfigsResponse: AlterConfigsResponseMessage {}
 extension IncrementalAlterConfigsRequest: AlterConfigsRequestMessage {}

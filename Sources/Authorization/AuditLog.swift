@@ -13,13 +13,6 @@ package struct RequestSource: Sendable {
     package var correlationId: Int32
     package var clientId: String?
     package var listener: String
-
-    package init(api: ApiKey, correlationId: Int32, clientId: String?, listener: String) {
-        self.api = api
-        self.correlationId = correlationId
-        self.clientId = clientId
-        self.listener = listener
-    }
 }
 
 /// A right that a request has asked for.

@@ -20,27 +20,18 @@ extension ClientAccess {
 
 // MARK: Everybody
 
-extension ApiVersionsRequest: GuardedRequest {
-    package mutating func restrict(to access: ClientAccess, _ form: RequestForm) -> Restriction<ApiVersionsResponse> { .none }
+/// A request that needs no right.
+package protocol OpenRequest: GuardedRequest {}
+
+extension OpenRequest {
+    package func restrict(to access: ClientAccess, _ form: RequestForm) -> Restriction<Response> { .none }
 }
 
-extension SaslHandshakeRequest: GuardedRequest {
-    package mutating func restrict(to access: ClientAccess, _ form: RequestForm) -> Restriction<SaslHandshakeResponse> { .none }
-}
-
-extension SaslAuthenticateRequest: GuardedRequest {
-    package mutating func restrict(to access: ClientAccess, _ form: RequestForm) -> Restriction<SaslAuthenticateResponse> { .none }
-}
-
-extension GetTelemetrySubscriptionsRequest: GuardedRequest {
-    package mutating func restrict(
-        to access: ClientAccess, _ form: RequestForm
-    ) -> Restriction<GetTelemetrySubscriptionsResponse> { .none }
-}
-
-extension PushTelemetryRequest: GuardedRequest {
-    package mutating func restrict(to access: ClientAccess, _ form: RequestForm) -> Restriction<PushTelemetryResponse> { .none }
-}
+extension ApiVersionsRequest: OpenRequest {}
+extension SaslHandshakeRequest: OpenRequest {}
+extension SaslAuthenticateRequest: OpenRequest {}
+extension GetTelemetrySubscriptionsRequest: OpenRequest {}
+extension PushTelemetryRequest: OpenRequest {}
 
 // MARK: Topics
 
@@ -147,24 +138,14 @@ extension DescribeConfigsRequest: GuardedRequest {
             return access.allows(operation, guarded)
         }
         return .without(refused, in: \.results) { resource in
-            DescribeConfigsResponse.DescribeConfigsResult {
-                $0.errorCode =
-                    DescribeConfigsRequest.need(resource.resourceType, resource.resourceName).1.type.missingRightError
-                $0.errorMessage = $0.errorCode.message
-                $0.resourceType = resource.resourceType
-                $0.resourceName = resource.resourceName
-            }
+            let code = DescribeConfigsRequest.need(resource.resourceType, resource.resourceName).1.type.missingRightError
+            return .init(resource.resourceType, resource.resourceName, code, code.message)
         }
     }
 }
 
 extension ListConfigResourcesResponse: ResponseWithErrorCode {}
-
-extension ListConfigResourcesRequest: GuardedRequest {
-    package mutating func restrict(to access: ClientAccess, _ form: RequestForm) -> Restriction<ListConfigResourcesResponse> {
-        needs(.describeConfigs, .cluster, of: access)
-    }
-}
+extension ListConfigResourcesRequest: ClusterRequest { package static var right: AccessOperation { .describeConfigs } }
 
 // MARK: Nodes
 
@@ -180,12 +161,7 @@ extension DescribeClusterRequest: GuardedRequest {
 }
 
 extension DescribeLogDirsResponse: ResponseWithErrorCode {}
-
-extension DescribeLogDirsRequest: GuardedRequest {
-    package mutating func restrict(to access: ClientAccess, _ form: RequestForm) -> Restriction<DescribeLogDirsResponse> {
-        needs(.describe, .cluster, of: access)
-    }
-}
+extension DescribeLogDirsRequest: ClusterRequest { package static var right: AccessOperation { .describe } }
 
 extension AlterReplicaLogDirsRequest: GuardedRequest {
     package mutating func restrict(to access: ClientAccess, _ form: RequestForm) -> Restriction<AlterReplicaLogDirsResponse> {
@@ -195,20 +171,10 @@ extension AlterReplicaLogDirsRequest: GuardedRequest {
 }
 
 extension DescribeUserScramCredentialsResponse: ResponseWithErrorCode {}
-
-extension DescribeUserScramCredentialsRequest: GuardedRequest {
-    package mutating func restrict(
-        to access: ClientAccess, _ form: RequestForm
-    ) -> Restriction<DescribeUserScramCredentialsResponse> { needs(.describe, .cluster, of: access) }
-}
+extension DescribeUserScramCredentialsRequest: ClusterRequest { package static var right: AccessOperation { .describe } }
 
 extension DescribeAclsResponse: ResponseWithErrorCode {}
-
-extension DescribeAclsRequest: GuardedRequest {
-    package mutating func restrict(to access: ClientAccess, _ form: RequestForm) -> Restriction<DescribeAclsResponse> {
-        needs(.describe, .cluster, of: access)
-    }
-}
+extension DescribeAclsRequest: ClusterRequest { package static var right: AccessOperation { .describe } }
 
 extension DescribeClientQuotasRequest: GuardedRequest {
     package mutating func restrict(to access: ClientAccess, _ form: RequestForm) -> Restriction<DescribeClientQuotasResponse> {

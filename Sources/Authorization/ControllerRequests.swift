@@ -22,6 +22,10 @@ extension ClusterRequest {
     }
 }
 
+extension ClusterRequest where Response: ResponseWithErrorCode {
+    package func errorResponse(_ code: ErrorCode) -> Response { Response(errorCode: code) }
+}
+
 extension DescribeQuorumRequest { package static var right: AccessOperation { .describe } }
 extension ListPartitionReassignmentsRequest { package static var right: AccessOperation { .describe } }
 extension AlterPartitionReassignmentsRequest { package static var right: AccessOperation { .alter } }
@@ -37,23 +41,15 @@ extension DeleteAclsRequest { package static var right: AccessOperation { .alter
 
 extension AlterClientQuotasRequest { package static var right: AccessOperation { .alterConfigs } }
 
-/// A request of one controller to another.
-package protocol VoterRequest: GuardedRequest where Response: ResponseWithErrorCode {}
-
-extension VoterRequest {
-    package mutating func restrict(to access: ClientAccess, _ form: RequestForm) -> Restriction<Response> {
-        access.allows(.clusterAction, .cluster) ? .none : .refused(Response(errorCode: .clusterAuthorizationFailed))
-    }
-}
-
+// Requests of one controller to another.
 extension VoteResponse: ResponseWithErrorCode {}
 extension BeginQuorumEpochResponse: ResponseWithErrorCode {}
 extension EndQuorumEpochResponse: ResponseWithErrorCode {}
 extension FetchSnapshotResponse: ResponseWithErrorCode {}
-extension VoteRequest: VoterRequest {}
-extension BeginQuorumEpochRequest: VoterRequest {}
-extension EndQuorumEpochRequest: VoterRequest {}
-extension FetchSnapshotRequest: VoterRequest {}
+extension VoteRequest: ClusterRequest {}
+extension BeginQuorumEpochRequest: ClusterRequest {}
+extension EndQuorumEpochRequest: ClusterRequest {}
+extension FetchSnapshotRequest: ClusterRequest {}
 
 // MARK: Topics
 
@@ -156,12 +152,8 @@ extension ClusterRequest where Self: AlterConfigsRequestMessage {
                 && access.allowsDeadLetters(resource.configs.map { ($0.name, $0.value) })
         }
         return .without(refused, in: \.responses) { resource in
-            Response.ResourceResult {
-                $0.errorCode = access.missingRight(resource.resourceType, resource.resourceName)
-                $0.errorMessage = $0.errorCode.message
-                $0.resourceType = resource.resourceType
-                $0.resourceName = resource.resourceName
-            }
+            let code = access.missingRight(resource.resourceType, resource.resourceName)
+            return .init(resource.resourceType, resource.resourceName, code, code.message)
         }
     }
 }

@@ -7,48 +7,35 @@ package import WireProtocol
 
 // MARK: Members
 
+/// A request of a member of a group of any kind.
+package protocol MemberRequest: GuardedRequest where Response: ResponseWithErrorCode {
+    var groupId: String { get }
+    /// Nil if the request does not show them to the coordinator.
+    var subscribedTopicNames: [String]? { get }
+}
+
+extension MemberRequest {
+    package var subscribedTopicNames: [String]? { nil }
+
+    /// A member that subscribes to a topic which it must not see is refused as a whole.
+    package mutating func restrict(to access: ClientAccess, _ form: RequestForm) -> Restriction<Response> {
+        guard access.allows(.read, .group, groupId) else { return .refused(Response(errorCode: .groupAuthorizationFailed)) }
+        let seesTopics = subscribedTopicNames?.allSatisfy { access.allows(.describe, .topic, $0) } ?? true
+        return seesTopics ? .none : .refused(Response(errorCode: .topicAuthorizationFailed))
+    }
+}
+
 extension JoinGroupResponse: ResponseWithErrorCode {}
 extension HeartbeatResponse: ResponseWithErrorCode {}
 extension LeaveGroupResponse: ResponseWithErrorCode {}
 extension SyncGroupResponse: ResponseWithErrorCode {}
 extension ConsumerGroupHeartbeatResponse: ResponseWithErrorCode {}
 
-extension JoinGroupRequest: GuardedRequest {
-    package mutating func restrict(to access: ClientAccess, _ form: RequestForm) -> Restriction<JoinGroupResponse> {
-        needs(.read, Resource(.group, groupId), of: access)
-    }
-}
-
-extension HeartbeatRequest: GuardedRequest {
-    package mutating func restrict(to access: ClientAccess, _ form: RequestForm) -> Restriction<HeartbeatResponse> {
-        needs(.read, Resource(.group, groupId), of: access)
-    }
-}
-
-extension LeaveGroupRequest: GuardedRequest {
-    package mutating func restrict(to access: ClientAccess, _ form: RequestForm) -> Restriction<LeaveGroupResponse> {
-        needs(.read, Resource(.group, groupId), of: access)
-    }
-}
-
-extension SyncGroupRequest: GuardedRequest {
-    package mutating func restrict(to access: ClientAccess, _ form: RequestForm) -> Restriction<SyncGroupResponse> {
-        needs(.read, Resource(.group, groupId), of: access)
-    }
-}
-
-extension ConsumerGroupHeartbeatRequest: GuardedRequest {
-    /// A member that subscribes to a topic which it must not see is refused as a whole.
-    package mutating func restrict(to access: ClientAccess, _ form: RequestForm) -> Restriction<ConsumerGroupHeartbeatResponse> {
-        guard access.allows(.read, .group, groupId) else {
-            return .refused(ConsumerGroupHeartbeatResponse(errorCode: .groupAuthorizationFailed))
-        }
-        guard (subscribedTopicNames ?? []).allSatisfy({ access.allows(.describe, .topic, $0) }) else {
-            return .refused(ConsumerGroupHeartbeatResponse(errorCode: .topicAuthorizationFailed))
-        }
-        return .none
-    }
-}
+extension JoinGroupRequest: MemberRequest {}
+extension HeartbeatRequest: MemberRequest {}
+extension LeaveGroupRequest: MemberRequest {}
+extension SyncGroupRequest: MemberRequest {}
+extension ConsumerGroupHeartbeatRequest: MemberRequest {}
 
 // MARK: Offsets
 

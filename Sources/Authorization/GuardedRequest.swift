@@ -49,6 +49,21 @@ extension GuardedRequest where Response: ResponseWithErrorCode {
     }
 }
 
+/// A response, or a part of one, that has an error in words, too.
+package protocol ExplainedResult: WireStruct {
+    var errorCode: ErrorCode { get set }
+    var errorMessage: String? { get set }
+}
+
+extension ExplainedResult {
+    /// `fill` sets what the error is about.
+    package init(refused code: ErrorCode, _ fill: (inout Self) -> Void = { _ in }) {
+        self.init()
+        (errorCode, errorMessage) = (code, code.message)
+        fill(&self)
+    }
+}
+
 extension ResourceType {
     /// The error for a client without the right.
     package var missingRightError: ErrorCode {

@@ -5,18 +5,7 @@ package import WireProtocol
 
 extension ShareGroupHeartbeatResponse: ResponseWithErrorCode {}
 
-extension ShareGroupHeartbeatRequest: GuardedRequest {
-    /// A member that subscribes to a topic which it must not see is refused as a whole.
-    package mutating func restrict(to access: ClientAccess, _ form: RequestForm) -> Restriction<ShareGroupHeartbeatResponse> {
-        guard access.allows(.read, .group, groupId) else {
-            return .refused(ShareGroupHeartbeatResponse(errorCode: .groupAuthorizationFailed))
-        }
-        guard (subscribedTopicNames ?? []).allSatisfy({ access.allows(.describe, .topic, $0) }) else {
-            return .refused(ShareGroupHeartbeatResponse(errorCode: .topicAuthorizationFailed))
-        }
-        return .none
-    }
-}
+extension ShareGroupHeartbeatRequest: MemberRequest {}
 
 extension ShareGroupDescribeRequest: GuardedRequest {
     package mutating func restrict(to access: ClientAccess, _ form: RequestForm) -> Restriction<ShareGroupDescribeResponse> {
@@ -83,20 +72,6 @@ extension DeleteShareGroupOffsetsRequest: GuardedRequest {
 }
 
 // MARK: Errors
-
-/// A response, or a part of one, that has an error in words, too.
-private protocol ExplainedResult: WireStruct {
-    var errorCode: ErrorCode { get set }
-    var errorMessage: String? { get set }
-}
-
-extension ExplainedResult {
-    fileprivate init(refused code: ErrorCode, _ fill: (inout Self) -> Void = { _ in }) {
-        self.init()
-        (errorCode, errorMessage) = (code, code.message)
-        fill(&self)
-    }
-}
 
 extension DescribeShareGroupOffsetsResponse.DescribeShareGroupOffsetsResponseGroup: ExplainedResult {}
 extension AlterShareGroupOffsetsResponse: ExplainedResult {}

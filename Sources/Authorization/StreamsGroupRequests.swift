@@ -9,24 +9,15 @@ package import WireProtocol
 extension StreamsGroupHeartbeatResponse: ResponseWithErrorCode {}
 extension StreamsGroupTopologyDescriptionUpdateResponse: ResponseWithErrorCode {}
 
-extension StreamsGroupHeartbeatRequest: GuardedRequest {
-    package mutating func restrict(to access: ClientAccess, _ form: RequestForm) -> Restriction<StreamsGroupHeartbeatResponse> {
-        guard access.allows(.read, .group, groupId) else { return .refused(.init(errorCode: .groupAuthorizationFailed)) }
-        let topics = (topology?.subtopologies ?? []).flatMap { part in
+extension StreamsGroupHeartbeatRequest: MemberRequest {
+    package var subscribedTopicNames: [String]? {
+        topology?.subtopologies.flatMap { part in
             part.sourceTopics + part.repartitionSinkTopics + (part.repartitionSourceTopics + part.stateChangelogTopics).map(\.name)
         }
-        guard topics.allSatisfy({ access.allows(.describe, .topic, $0) }) else {
-            return .refused(.init(errorCode: .topicAuthorizationFailed))
-        }
-        return .none
     }
 }
 
-extension StreamsGroupTopologyDescriptionUpdateRequest: GuardedRequest {
-    package mutating func restrict(to access: ClientAccess, _ form: RequestForm) -> Restriction<Response> {
-        needs(.read, Resource(.group, groupId), of: access)
-    }
-}
+extension StreamsGroupTopologyDescriptionUpdateRequest: MemberRequest {}
 
 extension StreamsGroupDescribeRequest: GuardedRequest {
     package mutating func restrict(to access: ClientAccess, _ form: RequestForm) -> Restriction<StreamsGroupDescribeResponse> {
@@ -52,7 +43,7 @@ extension StreamsGroupDescribeRequest: GuardedRequest {
 
 extension StreamsGroupDescribeResponse.DescribedGroup {
     /// The result for a group that has only an error.
-    package init(failing groupId: String, _ code: ErrorCode) {
+    fileprivate init(failing groupId: String, _ code: ErrorCode) {
         self.init()
         (self.groupId, errorCode) = (groupId, code)
     }

@@ -48,12 +48,7 @@ extension Controller {
     /// Fences a broker without a controlled shutdown.
     package func fenceWithoutShutdown(_ broker: NodeId) -> [VersionedRecord] {
         guard let registered = image.brokers[broker], !registered.isFenced else { return [] }
-        let change = BrokerRegistrationChangeRecord {
-            $0.brokerId = broker.rawValue
-            $0.brokerEpoch = registered.epoch
-            $0.fenced = 1
-        }
-        return partitionsFenced(from: broker) + [VersionedRecord(.brokerRegistrationChange(change), 0)]
+        return partitionsFenced(from: broker) + [registered.change(version: 0) { $0.fenced = 1 }]
     }
 
     /// Moves the leaders away from a broker that shuts down. Returns no records if it leads nothing that others can lead.
@@ -61,12 +56,7 @@ extension Controller {
         guard let registered = image.brokers[broker], !registered.isFenced else { return [] }
         let moved = partitionsMovedFrom(broker)
         guard !moved.isEmpty else { return [] }
-        let change = BrokerRegistrationChangeRecord {
-            $0.brokerId = broker.rawValue
-            $0.brokerEpoch = registered.epoch
-            $0.inControlledShutdown = 1
-        }
-        return [VersionedRecord(.brokerRegistrationChange(change), 1)] + moved
+        return [registered.change(version: 1) { $0.inControlledShutdown = 1 }] + moved
     }
 
     /// Decides an UnregisterBroker request.

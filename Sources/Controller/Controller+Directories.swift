@@ -110,12 +110,7 @@ extension Controller {
             guard partition.leader == broker || partition.inSync.contains(broker) else { return false }
             return partition.directory(of: broker).map(gone.contains) ?? false
         }
-        let change = BrokerRegistrationChangeRecord {
-            $0.brokerId = broker.rawValue
-            $0.brokerEpoch = registered.epoch
-            $0.logDirs = left
-        }
-        return records + [VersionedRecord(.brokerRegistrationChange(change), 2)]
+        return records + [registered.change(version: 2) { $0.logDirs = left }]
     }
 
     /// Records the cordoned log directories of `broker`; nil changes nothing (KIP-1066).
@@ -123,11 +118,6 @@ extension Controller {
         guard let cordoned, image.knowsCordonedDirectories, let registered = image.brokers[broker],
             Set(registered.cordoned ?? []) != Set(cordoned)
         else { return [] }
-        let change = BrokerRegistrationChangeRecord {
-            $0.brokerId = broker.rawValue
-            $0.brokerEpoch = registered.epoch
-            $0.cordonedLogDirs = cordoned
-        }
-        return [VersionedRecord(.brokerRegistrationChange(change), 3)]
+        return [registered.change(version: 3) { $0.cordonedLogDirs = cordoned }]
     }
 }

@@ -68,13 +68,7 @@ extension Controller {
         var records: [VersionedRecord] = []
         records.append(VersionedRecord(.beginTransaction(BeginTransactionRecord { $0.name = "Bootstrap records" }), 0))
         records += formatted
-        let minimum = ConfigRecord {
-            $0.resourceType = ConfigurationResource.Kind.broker.rawValue
-            $0.resourceName = ""
-            $0.name = "min.insync.replicas"
-            $0.value = node["min.insync.replicas"] ?? "1"
-        }
-        records.append(VersionedRecord(.config(minimum), 0))
+        records.append(Controller.configRecord(.broker, "", "min.insync.replicas", node["min.insync.replicas"] ?? "1"))
         records.append(VersionedRecord(.endTransaction(EndTransactionRecord()), 0))
         return records
     }
@@ -138,25 +132,23 @@ extension Controller {
     /// Unfences a registered broker; partitions without a leader hold an election.
     package func unfence(_ broker: NodeId) -> [VersionedRecord] {
         guard let registered = image.brokers[broker], registered.isFenced else { return [] }
-        let change = BrokerRegistrationChangeRecord {
-            $0.brokerId = broker.rawValue
-            $0.brokerEpoch = registered.epoch
-            $0.fenced = -1
-        }
-        return [VersionedRecord(.brokerRegistrationChange(change), 0)] + partitionsUnfenced(for: broker)
+        return [registered.change(version: 0) { $0.fenced = -1 }] + partitionsUnfenced(for: broker)
     }
 
     /// Fences a broker at the end of its controlled shutdown.
     package func fence(_ broker: NodeId) -> [VersionedRecord] {
         guard let registered = image.brokers[broker], !registered.isFenced else { return [] }
-        let change = BrokerRegistrationChangeRecord {
-            $0.brokerId = broker.rawValue
-            $0.brokerEpoch = registered.epoch
-            $0.fenced = 1
-            $0.inControlledShutdown = 1
-        }
         // A single broker keeps its leaderships: no other broker needs the change.
         let left = image.brokers.count > 1 ? partitionsFenced(from: broker) : []
-        return left + [VersionedRecord(.brokerRegistrationChange(change), 1)]
+        return left + [registered.change(version: 1) { ($0.fenced, $0.inControlledShutdown) = (1, 1) }]
+    }
+}
+
+extension BrokerImage {
+    /// The record of a change of this registration. `version` is the first one with the fields that `fill` sets.
+    func change(version: Int16, _ fill: (inout BrokerRegistrationChangeRecord) -> Void) -> VersionedRecord {
+        var change = BrokerRegistrationChangeRecord { ($0.brokerId, $0.brokerEpoch) = (id.rawValue, epoch) }
+        fill(&change)
+        return VersionedRecord(.brokerRegistrationChange(change), version)
     }
 }

@@ -200,12 +200,7 @@ extension MetadataDriver {
         isBusy = true
         let driver = Confined(self, to: loop)
         environment.pool.run {
-            let result: Result<ReloadedMetadata?, StorageError>
-            do throws(StorageError) {
-                result = .success(try job.run())
-            } catch {
-                result = .failure(error)
-            }
+            let result = Result(catching: job.run)
             driver.confinement.post { driver.value.finishWork(job, result) }
         }
     }

@@ -1,7 +1,7 @@
 // What a node has for Kafka's protocol: its listeners, the quotas of clients, and one `Shard` per event loop.
 
 package import Basics
-package import ClusterImage
+import ClusterImage
 import Configuration
 import Coordinators
 package import Delays
@@ -124,11 +124,6 @@ package final class Server: Sendable {
                 if let all = results.set(ask(shard.value), at: index) { completion(all) }
             }
         }
-    }
-
-    /// Returns the endpoint of `broker` on the listener that the request came by.
-    package func endpoint(of broker: BrokerImage, for context: RequestContext) -> BrokerImage.Endpoint? {
-        broker.endpoint(context.listener)
     }
 
     // MARK: Stop

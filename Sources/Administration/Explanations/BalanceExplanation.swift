@@ -11,16 +11,16 @@ import WireProtocol
 
 enum BalanceExplanation {
     /// The resource has no name. Others are left to be refused.
-    static func explain(_ names: [String], _ call: Call, _ completion: @escaping ([String: Explanations.Result]) -> Void) {
-        guard names.contains("") else { return completion([:]) }
+    static func explain(_ names: [String], _ call: Call, _ completion: @escaping ([Explanations.Result]) -> Void) {
+        guard names.contains("") else { return completion([]) }
         let node = call.shard.node
         // The active controller may be one of these nodes, and not know the request.
         if let gap = node.featureGaps[.balance] {
             var report = BalanceReport(call.shard.view.image.balanceSettings(node.configuration))
             report.reason = "not all nodes know the balance until \(gap.end)"
-            return completion(["": Explanations.Result(report, name: "")])
+            return completion([Explanations.Result(report, name: "")])
         }
         let request = DescribeConfigsRequest { $0.resources = [.init { $0.resourceType = DescribeConfigsRequest.balanceType }] }
-        ControllerHandler.forward(request, for: call) { completion($0.results.first.map { ["": $0] } ?? [:]) }
+        ControllerHandler.forward(request, for: call) { completion($0.results) }
     }
 }

@@ -17,11 +17,11 @@ import WireProtocol
 enum BucketExplanation {
     private static let type = DescribeConfigsRequest.bucketType
 
-    static func explain(_ names: [String], _ call: Call, _ completion: @escaping ([String: Explanations.Result]) -> Void) {
+    static func explain(_ names: [String], _ call: Call, _ completion: @escaping ([Explanations.Result]) -> Void) {
         // One answer only: a request may name many resources.
         let prefix = call.shard.node.identity.clusterId + "/"
         guard let name = names.first, let request = request(name.split(separator: " ").map(String.init), prefix) else {
-            return completion([:])
+            return completion([])
         }
         let back = Confined(completion, to: call.loop)
         call.waitsForOthers()
@@ -32,7 +32,7 @@ enum BucketExplanation {
                 result.errorCode = error.kind == .notFound ? .resourceNotFound : .policyViolation
                 result.errorMessage = "the broker cannot read the bucket: \(error); \(error.remedy)"
             }
-            back.confinement.post { [result] in back.value([name: result]) }
+            back.confinement.post { [result] in back.value([result]) }
         }
     }
 

@@ -21,10 +21,10 @@ enum DelayExplanation {
     private static let type = DescribeConfigsRequest.delayedType
 
     static func explain(
-        _ resources: [Explanations.Resource], _ call: Call, _ completion: @escaping ([String: Explanations.Result]) -> Void
+        _ resources: [Explanations.Resource], _ call: Call, _ completion: @escaping ([Explanations.Result]) -> Void
     ) {
         // One answer only: a request may name many resources.
-        guard let name = resources.first?.resourceName else { return completion([:]) }
+        guard let name = resources.first?.resourceName else { return completion([]) }
         let terms = (resources[0].configurationKeys ?? []).map {
             $0.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
         }
@@ -34,7 +34,7 @@ enum DelayExplanation {
         guard let chosen, name.isEmpty || topic != nil else {
             var result = Explanations.result(type, name, [])
             result.errorCode = chosen == nil ? .invalidRequest : .unknownTopicOrPartition
-            return completion([name: result])
+            return completion([result])
         }
         call.waitsForOthers()
         call.shard.delays.list(topic?.id, chosen, count: count) { report in
@@ -45,7 +45,7 @@ enum DelayExplanation {
             }
             let entries =
                 [(name: "logs", value: "\(report.logCount)\t\(report.logTotal)")] + counts.sorted { $0.name < $1.name } + rows
-            completion([name: Explanations.result(type, name, entries)])
+            completion([Explanations.result(type, name, entries)])
         }
     }
 
@@ -63,12 +63,7 @@ enum DelayExplanation {
         guard call.context.origin.kind == .broker, let resource = request.resources.first, resource.resourceType == type else {
             return false
         }
-        func answer(_ code: ErrorCode, _ message: String? = nil) {
-            let response = IncrementalAlterConfigsResponse.AlterConfigsResourceResponse {
-                ($0.errorCode, $0.errorMessage, $0.resourceType, $0.resourceName) = (code, message, type, resource.resourceName)
-            }
-            call.answer(IncrementalAlterConfigsResponse { $0.responses = [response] })
-        }
+        func answer(_ code: ErrorCode, _ message: String? = nil) { call.answer(resource, code, message) }
         let chosen = resource.configs.count == 1 ? filter(resource.configs[0].name, resource.configs[0].value) : nil
         if !(call.access?.allows(.delete, Resource(.topic, resource.resourceName)) ?? true) {
             answer(.topicAuthorizationFailed)

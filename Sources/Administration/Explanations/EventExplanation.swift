@@ -13,7 +13,7 @@ enum EventExplanation {
     private static let countMax = 300
     private static let subjectsMax = 10
 
-    static func explain(_ names: [String], _ call: Call, _ completion: @escaping ([String: Explanations.Result]) -> Void) {
+    static func explain(_ names: [String], _ call: Call, _ completion: @escaping ([Explanations.Result]) -> Void) {
         func answer(_ events: [ClusterEvent]) {
             let entries = events.prefix(countMax).enumerated().map { number, event in
                 let subjects = event.subjects.prefix(subjectsMax).joined(separator: ", ")
@@ -22,8 +22,7 @@ enum EventExplanation {
                 ]
                 return (name: "event.\(number)", value: Explanations.joined(parts))
             }
-            let type = DescribeConfigsRequest.eventsType
-            completion(Dictionary(names.map { ($0, Explanations.result(type, $0, entries)) }) { first, _ in first })
+            completion(names.map { Explanations.result(DescribeConfigsRequest.eventsType, $0, entries) })
         }
         guard let metadata = call.shard.node.metadata else { return answer([]) }
         let image = call.shard.view.image

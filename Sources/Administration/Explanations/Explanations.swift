@@ -12,14 +12,14 @@ import WireProtocol
 struct Explanations {
     typealias Result = DescribeConfigsResponse.DescribeConfigsResult
     typealias Resource = DescribeConfigsRequest.DescribeConfigsResource
-    /// Explains resources, and calls back inside the loop of the call with the results by their names.
-    private typealias Explain = @Sendable ([Resource], Call, @escaping ([String: Result]) -> Void) -> Void
-    private typealias ExplainNames = @Sendable ([String], Call, @escaping ([String: Result]) -> Void) -> Void
+    /// Explains resources, and calls back inside the loop of the call with the results. It gets at least one, and no name twice.
+    private typealias Explain = @Sendable ([Resource], Call, @escaping ([Result]) -> Void) -> Void
+    private typealias ExplainNames = @Sendable ([String], Call, @escaping ([Result]) -> Void) -> Void
 
     private static let known: [(type: Int8, explain: Explain)] = [
         (DescribeConfigsRequest.metricsType, byName(explainMetrics)),
-        (DescribeConfigsRequest.groupHistoryType, byName { GroupExplanations.collect($0, $1, completion: $2) }),
-        (DescribeConfigsRequest.shareRecordsType, byName { ShareExplanations.collect($0, $1, completion: $2) }),
+        (DescribeConfigsRequest.groupHistoryType, byName(GroupExplanations.explain)),
+        (DescribeConfigsRequest.shareRecordsType, byName(ShareExplanations.explain)),
         (DescribeConfigsRequest.clientMetricsType, byName(ClientMetricsExplanation.explain)),
         (DescribeConfigsRequest.connectionsType, byName(ConnectionExplanation.explain)),
         (DescribeConfigsRequest.eventsType, byName(EventExplanation.explain)),
@@ -53,7 +53,7 @@ struct Explanations {
         let type = rest[next].type
         rest[next].explain(resources.filter { $0.resourceType == type }, call) { results in
             var explanations = self
-            explanations.found[type] = results
+            for result in results { explanations.found[type, default: [:]][result.resourceName] = result }
             explanations.collect(resources, rest[(next + 1)...], call, completion)
         }
     }
@@ -84,9 +84,7 @@ struct Explanations {
         let answering = Confined(completion, to: call.loop)
         call.shard.server.collectMetrics { sample in
             let families = MetricTable.families(sample)
-            answering.confinement.post {
-                answering.value(Dictionary(names.map { ($0, describe(families, $0)) }) { first, _ in first })
-            }
+            answering.confinement.post { answering.value(names.map { describe(families, $0) }) }
         }
     }
 

@@ -22,32 +22,22 @@ import WireProtocol
 enum GroupExplanations {
     typealias Result = DescribeConfigsResponse.DescribeConfigsResult
 
-    /// Collects the explanations of `groups`. `completion` runs in the call's loop and gets them by group id.
-    static func collect(_ groups: [String], _ call: Call, completion: @escaping ([String: Result]) -> Void) {
-        let names = Array(Set(groups)).sorted()
-        GroupResponseCollector<Result>.collect(names.count, call) { index in
-            failed(names[index], .invalidRequest, "The response would be too large: name fewer groups in one request.")
-        } request: { index, add in
-            let name = names[index]
-            guard !name.isEmpty else { return add(failed(name, .invalidGroupId, nil)) }
+    private static let type = DescribeConfigsRequest.groupHistoryType
+
+    static func explain(_ groups: [String], _ call: Call, _ completion: @escaping ([Result]) -> Void) {
+        GroupResponseCollector<Result>.collect(groups.sorted(), call) {
+            Result(type, $0, $1, "The response would be too large: name fewer groups in one request.")
+        } request: { name, add in
+            guard !name.isEmpty else { return add(Result(type, name, .invalidGroupId, nil)) }
             call.askCoordinator(of: name, { $0.explain(name, $1, $2) }) { outcome in
                 switch outcome {
                 case .success(let explanation?): add(result(name, explanation))
-                case .success(nil): add(failed(name, .groupIdNotFound, "Group \(name) not found."))
-                case .failure(let error): add(failed(name, error.code, nil))
+                case .success(nil): add(Result(type, name, .groupIdNotFound, "Group \(name) not found."))
+                case .failure(let error): add(Result(type, name, error.code, nil))
                 }
             }
-        } done: { results in
-            completion(Dictionary(results.map { ($0.resourceName, $0) }) { first, _ in first })
-        }
-    }
-
-    private static func failed(_ name: String, _ code: ErrorCode, _ message: String?) -> Result {
-        Result {
-            $0.resourceType = DescribeConfigsRequest.groupHistoryType
-            $0.resourceName = name
-            $0.errorCode = code
-            $0.errorMessage = message
+        } done: {
+            completion($0)
         }
     }
 
@@ -77,6 +67,6 @@ enum GroupExplanations {
         entries += explanation.progress.sorted { $0.key < $1.key }.map { partition, time in
             ("progress.\(partition.partition).\(partition.topic)", "\(time.wholeMilliseconds)")
         }
-        return Explanations.result(DescribeConfigsRequest.groupHistoryType, name, entries)
+        return Explanations.result(type, name, entries)
     }
 }

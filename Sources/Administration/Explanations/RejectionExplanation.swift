@@ -9,7 +9,7 @@ import Serving
 import WireProtocol
 
 enum RejectionExplanation {
-    static func explain(_ names: [String], _ call: Call, _ completion: @escaping ([String: Explanations.Result]) -> Void) {
+    static func explain(_ names: [String], _ call: Call, _ completion: @escaping ([Explanations.Result]) -> Void) {
         let rejections = (call.shard.node.access?.rejections ?? []).reversed()
         let entries = rejections.enumerated().map { number, rejection in
             let parts = [
@@ -18,7 +18,6 @@ enum RejectionExplanation {
             ]
             return (name: "rejection.\(number)", value: Explanations.joined(parts))
         }
-        let type = DescribeConfigsRequest.rejectionsType
-        completion(Dictionary(names.map { ($0, Explanations.result(type, $0, entries)) }) { first, _ in first })
+        completion(names.map { Explanations.result(DescribeConfigsRequest.rejectionsType, $0, entries) })
     }
 }

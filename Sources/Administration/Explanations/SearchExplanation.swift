@@ -27,30 +27,21 @@ enum SearchExplanation {
     private static let waitMax: Duration = .seconds(5)
 
     static func explain(
-        _ resources: [Explanations.Resource], _ call: Call, _ completion: @escaping ([String: Explanations.Result]) -> Void
+        _ resources: [Explanations.Resource], _ call: Call, _ completion: @escaping ([Explanations.Result]) -> Void
     ) {
         guard resources.count == 1, let resource = resources.first, let search = TextSearch(resource, call.shard) else {
-            return completion(
-                Dictionary(resources.map { ($0.resourceName, rejection($0.resourceName, .unknownTopicOrPartition)) }) { first, _ in
-                    first
-                })
+            return completion(resources.map { rejection($0.resourceName, .unknownTopicOrPartition) })
         }
         let (name, clock) = (resource.resourceName, call.shard.node.environment.clock)
         let (answering, askedAt) = (Confined(completion, to: call.loop), clock.now)
         call.shard.node.environment.background.run {
             let found = clock.now - askedAt > waitMax ? nil : try? search.run(clock)
             let result = found.map { Explanations.result(type, name, $0) } ?? rejection(name, .throttlingQuotaExceeded)
-            answering.confinement.post { answering.value([name: result]) }
+            answering.confinement.post { answering.value([result]) }
         }
     }
 
-    private static func rejection(_ name: String, _ code: ErrorCode) -> Explanations.Result {
-        Explanations.Result {
-            $0.resourceType = type
-            $0.resourceName = name
-            $0.errorCode = code
-        }
-    }
+    private static func rejection(_ name: String, _ code: ErrorCode) -> Explanations.Result { .init(type, name, code, "") }
 }
 
 /// Looks for batches with a match in some partitions.

@@ -5,33 +5,12 @@ import Shares
 import WireProtocol
 
 enum ShareExplanations {
-    typealias Result = DescribeConfigsResponse.DescribeConfigsResult
-    private typealias Entry = DescribeConfigsResponse.DescribeConfigsResourceResult
-
-    /// Collects the explanations of `groups`. `completion` runs in the call's loop and gets them by group id.
-    static func collect(_ groups: [String], _ call: Call, completion: @escaping ([String: Result]) -> Void) {
-        var remaining = Set(groups)
-        var results: [String: Result] = [:]
-        guard !remaining.isEmpty else { return completion([:]) }
-        for group in remaining.sorted() {
+    static func explain(_ groups: [String], _ call: Call, _ completion: @escaping ([Explanations.Result]) -> Void) {
+        var results: [Explanations.Result] = []
+        for group in groups.sorted() {
             call.shard.shares.explain(group) { entries in
-                results[group] = result(group, entries)
-                remaining.remove(group)
-                if remaining.isEmpty { completion(results) }
-            }
-        }
-    }
-
-    private static func result(_ group: String, _ entries: [(name: String, value: String)]) -> Result {
-        Result {
-            $0.resourceType = DescribeConfigsRequest.shareRecordsType
-            $0.resourceName = group
-            $0.configs = entries.map { name, value in
-                Entry {
-                    $0.name = name
-                    $0.value = value
-                    $0.readOnly = true
-                }
+                results.append(Explanations.result(DescribeConfigsRequest.shareRecordsType, group, entries))
+                if results.count == groups.count { completion(results) }
             }
         }
     }

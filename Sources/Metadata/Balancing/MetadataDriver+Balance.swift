@@ -42,7 +42,7 @@ extension DescribeConfigsResponse.DescribeConfigsResult {
 
 /// A broker forwards this request only for the report of the balance.
 extension DescribeConfigsRequest: ControllerRequest {
-    package func decide(on driver: MetadataDriver, completion: @escaping (Result<Response, MetadataFailure>) -> Void) {
+    package func decide(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
         guard resources.count <= 1, resources.allSatisfy({ $0.resourceType == DescribeConfigsRequest.balanceType }) else {
             return completion(.success(errorResponse(.invalidRequest)))
         }
@@ -54,14 +54,7 @@ extension DescribeConfigsRequest: ControllerRequest {
     }
 
     package func errorResponse(_ code: ErrorCode) -> Response {
-        Response {
-            $0.results = resources.map { resource in
-                Response.DescribeConfigsResult {
-                    ($0.errorCode, $0.errorMessage) = (code, code.message)
-                    ($0.resourceType, $0.resourceName) = (resource.resourceType, resource.resourceName)
-                }
-            }
-        }
+        Response { $0.results = resources.map { .init($0.resourceType, $0.resourceName, code, code.message) } }
     }
 
     package static func errorCodes(in response: Response) -> [ErrorCode] { response.results.map(\.errorCode) }

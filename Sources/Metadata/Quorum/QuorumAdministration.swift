@@ -11,7 +11,7 @@ import Raft
 package import WireProtocol
 
 extension DescribeQuorumRequest: ControllerRequest {
-    package func decide(on driver: MetadataDriver, completion: @escaping (Result<Response, MetadataFailure>) -> Void) {
+    package func decide(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
         completion(
             .success(
                 Response {
@@ -152,11 +152,11 @@ private struct RequestError: Error {
     var code: ErrorCode
 }
 
-extension AddRaftVoterResponse: ErrorAndMessage {}
-extension RemoveRaftVoterResponse: ErrorAndMessage {}
+extension AddRaftVoterResponse: ExplainedResult {}
+extension RemoveRaftVoterResponse: ExplainedResult {}
 
 extension AddRaftVoterRequest: ControllerRequest {
-    package func decide(on driver: MetadataDriver, completion: @escaping (Result<Response, MetadataFailure>) -> Void) {
+    package func decide(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
         guard clusterId == nil || clusterId == driver.senderInfo.clusterId else {
             return completion(.success(errorResponse(.inconsistentClusterId)))
         }
@@ -187,13 +187,13 @@ extension AddRaftVoterRequest: ControllerRequest {
         }
     }
 
-    package func errorResponse(_ code: ErrorCode) -> Response { Response(code.ofQuorum) }
+    package func errorResponse(_ code: ErrorCode) -> Response { Response(refused: code.ofQuorum) }
 
     package static func errorCodes(in response: Response) -> [ErrorCode] { [response.errorCode.ofController] }
 }
 
 extension RemoveRaftVoterRequest: ControllerRequest {
-    package func decide(on driver: MetadataDriver, completion: @escaping (Result<Response, MetadataFailure>) -> Void) {
+    package func decide(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
         guard clusterId == nil || clusterId == driver.senderInfo.clusterId else {
             return completion(.success(errorResponse(.inconsistentClusterId)))
         }
@@ -204,13 +204,13 @@ extension RemoveRaftVoterRequest: ControllerRequest {
         }
     }
 
-    package func errorResponse(_ code: ErrorCode) -> Response { Response(code.ofQuorum) }
+    package func errorResponse(_ code: ErrorCode) -> Response { Response(refused: code.ofQuorum) }
 
     package static func errorCodes(in response: Response) -> [ErrorCode] { [response.errorCode.ofController] }
 }
 
 extension UpdateRaftVoterRequest: ControllerRequest {
-    package func decide(on driver: MetadataDriver, completion: @escaping (Result<Response, MetadataFailure>) -> Void) {
+    package func decide(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
         func end(_ code: ErrorCode) { completion(.success(errorResponse(code, by: driver))) }
         guard clusterId == nil || clusterId == driver.senderInfo.clusterId else { return end(.inconsistentClusterId) }
         guard currentLeaderEpoch == driver.epoch.rawValue else { return end(.notController) }

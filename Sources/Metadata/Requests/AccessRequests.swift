@@ -5,18 +5,18 @@ import Authorization
 import Controller
 package import WireProtocol
 
-extension CreateAclsResponse.AclCreationResult: ErrorAndMessage {}
-extension DeleteAclsResponse.DeleteAclsFilterResult: ErrorAndMessage {}
+extension CreateAclsResponse.AclCreationResult: ExplainedResult {}
+extension DeleteAclsResponse.DeleteAclsFilterResult: ExplainedResult {}
 
 extension CreateAclsRequest: ControllerRequest {
-    package func decide(on driver: MetadataDriver, completion: @escaping (Result<Response, MetadataFailure>) -> Void) {
+    package func decide(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
         guard driver.access != nil else { return completion(.success(errorResponse(.securityDisabled))) }
         driver.decide({ $0.createAccessRules(self) }, completion: completion)
     }
 
     package func errorResponse(_ code: ErrorCode) -> Response {
         Response {
-            $0.results = creations.map { _ in Response.AclCreationResult(code) { $0.errorMessage = code.accessMessage } }
+            $0.results = creations.map { _ in Response.AclCreationResult(refused: code) { $0.errorMessage = code.accessMessage } }
         }
     }
 
@@ -24,14 +24,16 @@ extension CreateAclsRequest: ControllerRequest {
 }
 
 extension DeleteAclsRequest: ControllerRequest {
-    package func decide(on driver: MetadataDriver, completion: @escaping (Result<Response, MetadataFailure>) -> Void) {
+    package func decide(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
         guard driver.access != nil else { return completion(.success(errorResponse(.securityDisabled))) }
         driver.decide({ $0.deleteAccessRules(self) }, completion: completion)
     }
 
     package func errorResponse(_ code: ErrorCode) -> Response {
         Response {
-            $0.filterResults = filters.map { _ in Response.DeleteAclsFilterResult(code) { $0.errorMessage = code.accessMessage } }
+            $0.filterResults = filters.map { _ in
+                Response.DeleteAclsFilterResult(refused: code) { $0.errorMessage = code.accessMessage }
+            }
         }
     }
 

@@ -38,13 +38,7 @@ extension MetadataDriver {
 // MARK: Topics
 
 extension CreateTopicsRequest: ControllerRequest {
-    package func decide(on driver: MetadataDriver, completion: @escaping (Result<Response, MetadataFailure>) -> Void) {
-        decide(on: driver, by: Requester(principal: .anonymous), completion: completion)
-    }
-
-    package func decide(
-        on driver: MetadataDriver, by requester: Requester, completion: @escaping (Result<Response, MetadataFailure>) -> Void
-    ) {
+    package func decide(on driver: MetadataDriver, by requester: Requester, completion: @escaping Completion) {
         driver.decide(
             by: requester, refusingFrom: 6, { $0.createTopics(self, limits: driver.replicaLimits, quota: $1) },
             completion: completion)
@@ -60,25 +54,15 @@ extension CreateTopicsRequest: ControllerRequest {
 }
 
 extension DeleteTopicsRequest: ControllerRequest {
-    package func decide(on driver: MetadataDriver, completion: @escaping (Result<Response, MetadataFailure>) -> Void) {
-        decide(on: driver, by: Requester(principal: .anonymous), completion: completion)
+    package func decide(on driver: MetadataDriver, by requester: Requester, completion: @escaping Completion) {
+        driver.decide(by: requester, refusingFrom: 5, { $0.deleteTopics(self, quota: $1) }, completion: completion)
     }
-
-    package func decide(
-        on driver: MetadataDriver, by requester: Requester, completion: @escaping (Result<Response, MetadataFailure>) -> Void
-    ) { driver.decide(by: requester, refusingFrom: 5, { $0.deleteTopics(self, quota: $1) }, completion: completion) }
 
     package static func errorCodes(in response: Response) -> [ErrorCode] { response.responses.map(\.errorCode) }
 }
 
 extension CreatePartitionsRequest: ControllerRequest {
-    package func decide(on driver: MetadataDriver, completion: @escaping (Result<Response, MetadataFailure>) -> Void) {
-        decide(on: driver, by: Requester(principal: .anonymous), completion: completion)
-    }
-
-    package func decide(
-        on driver: MetadataDriver, by requester: Requester, completion: @escaping (Result<Response, MetadataFailure>) -> Void
-    ) {
+    package func decide(on driver: MetadataDriver, by requester: Requester, completion: @escaping Completion) {
         driver.decide(
             by: requester, refusingFrom: 3, { $0.createPartitions(self, limits: driver.replicaLimits, quota: $1) },
             completion: completion)
@@ -96,7 +80,7 @@ extension CreatePartitionsRequest: ControllerRequest {
 // MARK: Partitions
 
 extension ElectLeadersRequest: ControllerRequest {
-    package func decide(on driver: MetadataDriver, completion: @escaping (Result<Response, MetadataFailure>) -> Void) {
+    package func decide(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
         driver.decide({ $0.electLeaders(self) }, completion: completion)
     }
 
@@ -114,7 +98,7 @@ extension ElectLeadersRequest: ControllerRequest {
 }
 
 extension AlterPartitionReassignmentsRequest: ControllerRequest {
-    package func decide(on driver: MetadataDriver, completion: @escaping (Result<Response, MetadataFailure>) -> Void) {
+    package func decide(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
         driver.decide({ $0.alterReassignments(self, limits: driver.replicaLimits) }, completion: completion)
     }
 
@@ -133,7 +117,7 @@ extension AlterPartitionReassignmentsRequest: ControllerRequest {
 extension ListPartitionReassignmentsResponse: ResponseWithErrorCode {}
 
 extension ListPartitionReassignmentsRequest: ControllerRequest {
-    package func decide(on driver: MetadataDriver, completion: @escaping (Result<Response, MetadataFailure>) -> Void) {
+    package func decide(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
         driver.decide({ Decision(reply: $0.listReassignments(self)) }, completion: completion)
     }
 }

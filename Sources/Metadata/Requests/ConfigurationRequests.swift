@@ -7,26 +7,11 @@ import ClusterImage
 import Controller
 package import WireProtocol
 
-/// The result for one resource, which is the same in both responses.
-private protocol ResourceResponse: WireStruct {
-    var errorCode: ErrorCode { get set }
-    var errorMessage: String? { get set }
-    var resourceType: Int8 { get set }
-    var resourceName: String { get set }
-}
-
-extension ResourceResponse {
-    init(_ result: ResourceResult) {
-        self.init()
-        errorCode = result.code
-        errorMessage = result.message
-        resourceType = result.type
-        resourceName = result.name
+extension ControllerRequest where Self: AlterConfigsRequestMessage {
+    fileprivate static func response(_ results: [ResourceResult]) -> Response {
+        Response { $0.responses = results.map { .init($0.type, $0.name, $0.code, $0.message) } }
     }
 }
-
-extension AlterConfigsResponse.AlterConfigsResourceResponse: ResourceResponse {}
-extension IncrementalAlterConfigsResponse.AlterConfigsResourceResponse: ResourceResponse {}
 
 extension AlterConfigsRequest: ControllerRequest {
     private var changes: [ResourceChange] {
@@ -38,16 +23,9 @@ extension AlterConfigsRequest: ControllerRequest {
         }
     }
 
-    package func decide(on driver: MetadataDriver, completion: @escaping (Result<Response, MetadataFailure>) -> Void) {
+    package func decide(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
         driver.decide({ $0.alterConfigurations(changes, validateOnly: validateOnly) }) { completion($0.map(Self.response)) }
     }
-
-    private static func response(_ results: [ResourceResult]) -> Response {
-        Response { $0.responses = results.map { Response.AlterConfigsResourceResponse($0) } }
-    }
-
-    package func errorResponse(_ code: ErrorCode) -> Response { Self.response(changes.map { $0.failed(code) }) }
-    package static func errorCodes(in response: Response) -> [ErrorCode] { response.responses.map(\.errorCode) }
 }
 
 extension IncrementalAlterConfigsRequest: ControllerRequest {
@@ -62,14 +40,14 @@ extension IncrementalAlterConfigsRequest: ControllerRequest {
         }
     }
 
-    package func decide(on driver: MetadataDriver, completion: @escaping (Result<Response, MetadataFailure>) -> Void) {
+    package func decide(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
         if resources.count == 1, resources[0].resourceType == DescribeConfigsRequest.amqpType, !validateOnly {
             return changeDefinitions(on: driver, completion)
         }
         driver.decide({ $0.alterConfigurations(changes, validateOnly: validateOnly) }) { completion($0.map(Self.response)) }
     }
 
-    private func changeDefinitions(on driver: MetadataDriver, _ completion: @escaping (Result<Response, MetadataFailure>) -> Void) {
+    private func changeDefinitions(on driver: MetadataDriver, _ completion: @escaping Completion) {
         driver.decide({ $0.changeDefinitions(changes[0], limits: driver.replicaLimits) }) { result in
             completion(
                 result.map {
@@ -78,18 +56,5 @@ extension IncrementalAlterConfigsRequest: ControllerRequest {
                     return response
                 })
         }
-    }
-
-    private static func response(_ results: [ResourceResult]) -> Response {
-        Response { $0.responses = results.map { Response.AlterConfigsResourceResponse($0) } }
-    }
-
-    package func errorResponse(_ code: ErrorCode) -> Response { Self.response(changes.map { $0.failed(code) }) }
-    package static func errorCodes(in response: Response) -> [ErrorCode] { response.responses.map(\.errorCode) }
-}
-
-extension ResourceChange {
-    fileprivate func failed(_ code: ErrorCode) -> ResourceResult {
-        ResourceResult(type: type, name: name, code: code, message: code.message)
     }
 }

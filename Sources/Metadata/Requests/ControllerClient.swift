@@ -1,10 +1,10 @@
 // Sends requests to the active controller, on this node or another. Each node has one client, on the controller's loop. Inside
 // that loop call `send`, from other loops `NodeContext.sendToController`.
 //
-// A request is a message that conforms to `ControllerRequest`. If this node has the active controller, `decide(on:completion:)`
-// handles it; else it goes to the leader of the quorum. After NOT_CONTROLLER, a lost connection or while there is no leader,
-// the client tries again with backoff until the deadline, and at once when another controller becomes active. So the controller
-// may get a request twice, and must recognise the second one. All other errors are responses to the caller.
+// A request is a message that conforms to `ControllerRequest`. If this node has the active controller, the request's `decide` handles
+// it; else it goes to the leader of the quorum. After NOT_CONTROLLER, a lost connection or while there is no leader, the client tries
+// again with backoff until the deadline, and at once when another controller becomes active. So the controller may get a request
+// twice, and must recognise the second one. All other errors are responses to the caller.
 
 package import Basics
 import Channel

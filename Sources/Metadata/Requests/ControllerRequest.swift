@@ -13,9 +13,7 @@ package struct Requester: Sendable {
     /// The client that a broker forwards the request for. Without one no quota counts: the request came by a listener for controllers.
     var client: RequestingClient?
 
-    package init(principal: Principal) { self.principal = principal }
-
-    init(principal: Principal, client: RequestingClient?) {
+    package init(principal: Principal, client: RequestingClient? = nil) {
         self.principal = principal
         self.client = client
     }
@@ -23,12 +21,11 @@ package struct Requester: Sendable {
 
 /// A request for the active controller.
 package protocol ControllerRequest: ClusterRequest {
+    typealias Completion = (Result<Response, MetadataFailure>) -> Void
+
     /// Handles the request. Inside the controller's loop, and only while it is active. `completion` runs when the records are
-    /// committed.
-    func decide(on driver: MetadataDriver, completion: @escaping (Result<Response, MetadataFailure>) -> Void)
-    /// Handles the request of `requester`. Only requests for tokens, and those that a quota limits, depend on who asks.
-    func decide(
-        on driver: MetadataDriver, by requester: Requester, completion: @escaping (Result<Response, MetadataFailure>) -> Void)
+    /// committed. Only requests for tokens, and those that a quota limits, depend on who asks.
+    func decide(on driver: MetadataDriver, by requester: Requester, completion: @escaping Completion)
     /// Returns `errorResponse`; requests that name the active controller add it.
     func errorResponse(_ code: ErrorCode, by driver: MetadataDriver?) -> Response
     /// Returns the error codes that `errorResponse` sets.
@@ -44,10 +41,6 @@ package protocol ControllerRequest: ClusterRequest {
 }
 
 extension ControllerRequest {
-    package func decide(
-        on driver: MetadataDriver, by requester: Requester, completion: @escaping (Result<Response, MetadataFailure>) -> Void
-    ) { decide(on: driver, completion: completion) }
-
     package func errorResponse(_ code: ErrorCode, by driver: MetadataDriver?) -> Response { errorResponse(code) }
 
     package func unsupportedResponse(_ reason: String) -> Response { errorResponse(.unsupportedVersion) }
@@ -59,15 +52,20 @@ extension ControllerRequest {
 }
 
 extension ControllerRequest where Response: ResponseWithErrorCode {
-    package func errorResponse(_ code: ErrorCode) -> Response { Response(errorCode: code) }
     package static func errorCodes(in response: Response) -> [ErrorCode] { [response.errorCode] }
+}
+
+extension ControllerRequest where Self: AlterConfigsRequestMessage {
+    package func errorResponse(_ code: ErrorCode) -> Response {
+        Response { $0.responses = resources.map { .init($0.resourceType, $0.resourceName, code, code.message) } }
+    }
+
+    package static func errorCodes(in response: Response) -> [ErrorCode] { response.responses.map(\.errorCode) }
 }
 
 extension ControllerRequest {
     /// Handles what `client` may ask for. Requests of nodes come without a client.
-    func decide(
-        on driver: MetadataDriver, for client: RequestingClient?, completion: @escaping (Result<Response, MetadataFailure>) -> Void
-    ) {
+    func decide(on driver: MetadataDriver, for client: RequestingClient?, completion: @escaping Completion) {
         let requester = Requester(principal: client?.principal ?? .anonymous, client: client)
         guard let client, let access = client.access(driver, Self.apiKey) else {
             return decide(on: driver, by: requester, completion: completion)
@@ -89,23 +87,7 @@ extension ControllerRequest {
     }
 }
 
-/// A response, or the part of one for a topic or partition, that has an error with a message.
-protocol ErrorAndMessage: WireStruct {
-    var errorCode: ErrorCode { get set }
-    var errorMessage: String? { get set }
-}
-
-extension ErrorAndMessage {
-    /// `fill` sets what the error is about.
-    init(_ code: ErrorCode, _ fill: (inout Self) -> Void = { _ in }) {
-        self.init()
-        errorCode = code
-        errorMessage = code.message
-        fill(&self)
-    }
-}
-
-extension Array where Element: ErrorAndMessage {
+extension Array where Element: ExplainedResult {
     /// Sets the message of all elements.
     func explained(by reason: String) -> [Element] {
         map { element in

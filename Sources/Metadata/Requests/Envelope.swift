@@ -95,7 +95,7 @@ extension Principal {
 }
 
 extension EnvelopeRequest: ControllerRequest {
-    package func decide(on driver: MetadataDriver, completion: @escaping (Result<Response, MetadataFailure>) -> Void) {
+    package func decide(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
         // The client may have given the request up since. If not, the broker sends it again.
         guard deadline < 0 || driver.controllerTime <= deadline else { return completion(.success(errorResponse(.notController))) }
         var reader = ByteReader(requestData)
@@ -116,7 +116,7 @@ extension EnvelopeRequest: ControllerRequest {
 
     private static func decide<Request: ControllerRequest>(
         _ type: Request.Type, _ reader: inout ByteReader, _ client: RequestingClient, on driver: MetadataDriver,
-        _ completion: @escaping (Result<Response, MetadataFailure>) -> Void
+        _ completion: @escaping Completion
     ) {
         let version = client.version
         guard let request = try? Request(checking: &reader, version: version) else {

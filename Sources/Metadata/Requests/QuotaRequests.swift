@@ -43,17 +43,17 @@ extension MetadataDriver {
     }
 }
 
-extension AlterClientQuotasResponse.EntryData: ErrorAndMessage {}
+extension AlterClientQuotasResponse.EntryData: ExplainedResult {}
 
 extension AlterClientQuotasRequest: ControllerRequest {
-    package func decide(on driver: MetadataDriver, completion: @escaping (Result<Response, MetadataFailure>) -> Void) {
+    package func decide(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
         driver.decide({ $0.alterQuotas(self) }, completion: completion)
     }
 
     package func errorResponse(_ code: ErrorCode) -> Response {
         Response {
             $0.entries = entries.map { entry in
-                Response.EntryData(code) {
+                Response.EntryData(refused: code) {
                     $0.entity = entry.entity.map { part in
                         Response.EntityData {
                             $0.entityType = part.entityType

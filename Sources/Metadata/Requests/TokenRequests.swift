@@ -70,16 +70,10 @@ package protocol DelegationTokenRequest: ControllerRequest where Response: Respo
     func errorResponse(_ code: ErrorCode, for requester: Principal) -> Response
 }
 
-extension DelegationTokenRequest {
-    package func decide(on driver: MetadataDriver, completion: @escaping (Result<Response, MetadataFailure>) -> Void) {
-        completion(.success(errorResponse(.delegationTokenRequestNotAllowed, for: .anonymous)))
-    }
-}
-
 extension CreateDelegationTokenRequest: DelegationTokenRequest {
-    package func decide(
-        on driver: MetadataDriver, by requester: Requester, completion: @escaping (Result<Response, MetadataFailure>) -> Void
-    ) { driver.createToken(self, by: requester.principal, completion: completion) }
+    package func decide(on driver: MetadataDriver, by requester: Requester, completion: @escaping Completion) {
+        driver.createToken(self, by: requester.principal, completion: completion)
+    }
 }
 
 extension RenewDelegationTokenRequest: DelegationTokenRequest {
@@ -87,9 +81,7 @@ extension RenewDelegationTokenRequest: DelegationTokenRequest {
         Response(TokenExpiry(errorCode: code, milliseconds: -1))
     }
 
-    package func decide(
-        on driver: MetadataDriver, by requester: Requester, completion: @escaping (Result<Response, MetadataFailure>) -> Void
-    ) {
+    package func decide(on driver: MetadataDriver, by requester: Requester, completion: @escaping Completion) {
         driver.changeToken(hmac, period: renewPeriodMs, isExpiry: false, by: requester.principal) {
             completion($0.map(Response.init))
         }
@@ -101,9 +93,7 @@ extension ExpireDelegationTokenRequest: DelegationTokenRequest {
         Response(TokenExpiry(errorCode: code, milliseconds: -1))
     }
 
-    package func decide(
-        on driver: MetadataDriver, by requester: Requester, completion: @escaping (Result<Response, MetadataFailure>) -> Void
-    ) {
+    package func decide(on driver: MetadataDriver, by requester: Requester, completion: @escaping Completion) {
         driver.changeToken(hmac, period: expiryTimePeriodMs, isExpiry: true, by: requester.principal) {
             completion($0.map(Response.init))
         }

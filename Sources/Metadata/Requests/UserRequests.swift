@@ -6,10 +6,10 @@ import Controller
 import Security
 package import WireProtocol
 
-extension AlterUserScramCredentialsResponse.AlterUserScramCredentialsResult: ErrorAndMessage {}
+extension AlterUserScramCredentialsResponse.AlterUserScramCredentialsResult: ExplainedResult {}
 
 extension AlterUserScramCredentialsRequest: ControllerRequest {
-    package func decide(on driver: MetadataDriver, completion: @escaping (Result<Response, MetadataFailure>) -> Void) {
+    package func decide(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
         do throws(SecurityError) {
             var keys: [ScramKeys] = []
             for upsertion in upsertions {
@@ -31,7 +31,7 @@ extension AlterUserScramCredentialsRequest: ControllerRequest {
     package func errorResponse(_ code: ErrorCode) -> Response {
         let names = Set(deletions.map(\.name) + upsertions.map(\.name)).sorted()
         return Response {
-            $0.results = names.map { name in Response.AlterUserScramCredentialsResult(code) { $0.user = name } }
+            $0.results = names.map { name in Response.AlterUserScramCredentialsResult(refused: code) { $0.user = name } }
         }
     }
 

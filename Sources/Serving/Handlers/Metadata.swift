@@ -45,7 +45,7 @@ enum MetadataHandler {
             $0.clusterId = view.image.clusterId
             $0.controllerId = view.contact(for: call.shard.node.nodeId).rawValue
             for broker in view.liveBrokers {
-                guard let endpoint = call.shard.server.endpoint(of: broker, for: call.context) else { continue }
+                guard let endpoint = broker.endpoint(call.context.listener) else { continue }
                 $0.brokers.append(
                     MetadataResponse.MetadataResponseBroker {
                         $0.nodeId = broker.id.rawValue

@@ -1,5 +1,6 @@
 // AlterShareGroupOffsets and DeleteShareGroupOffsets: where a share group without members begins to read.
 
+import Authorization
 import Basics
 import ClusterImage
 import Coordinators
@@ -45,13 +46,7 @@ enum AlterShareOffsetsHandler {
         }
     }
 
-    private static func fail(_ code: ErrorCode, _ call: Call) {
-        call.answer(
-            AlterShareGroupOffsetsResponse {
-                $0.errorCode = code
-                $0.errorMessage = code.message
-            })
-    }
+    private static func fail(_ code: ErrorCode, _ call: Call) { call.answer(AlterShareGroupOffsetsResponse(refused: code)) }
 
     private static func alter(
         _ groupId: String, _ starts: [Uuid: [Int32: Int64?]], _ call: Call, isLastTry: Bool,
@@ -122,13 +117,7 @@ enum DeleteShareOffsetsHandler {
         }
     }
 
-    private static func fail(_ code: ErrorCode, _ call: Call) {
-        call.answer(
-            DeleteShareGroupOffsetsResponse {
-                $0.errorCode = code
-                $0.errorMessage = code.message
-            })
-    }
+    private static func fail(_ code: ErrorCode, _ call: Call) { call.answer(DeleteShareGroupOffsetsResponse(refused: code)) }
 
     private static func respond(to request: DeleteShareGroupOffsetsRequest, _ codes: [Uuid: ErrorCode], _ call: Call) {
         let view = call.shard.view

@@ -1,5 +1,6 @@
 // DescribeShareGroupOffsets: where a share group begins to read in each partition, and how many records are left (KIP-1226).
 
+import Authorization
 import Basics
 import ClusterImage
 import Coordinators
@@ -20,10 +21,9 @@ enum DescribeShareOffsetsHandler {
     static func handle(_ request: DescribeShareGroupOffsetsRequest, _ call: Call) {
         call.waitsForOthers()
         let isServed = call.shard.shares.isServed
-        GroupResponseCollector<Group>.collect(request.groups.count, call) { index in
-            failed(request.groups[index].groupId, .invalidRequest)
-        } request: { index, add in
-            let asked = request.groups[index]
+        GroupResponseCollector<Group>.collect(request.groups, call) {
+            failed($0.groupId, $1)
+        } request: { asked, add in
             guard isServed else { return add(failed(asked.groupId, .unsupportedVersion)) }
             guard !asked.groupId.isEmpty else { return add(failed("", .invalidGroupId)) }
             if let topics = asked.topics {
@@ -46,13 +46,7 @@ enum DescribeShareOffsetsHandler {
         }
     }
 
-    private static func failed(_ groupId: String, _ code: ErrorCode) -> Group {
-        Group {
-            $0.groupId = groupId
-            $0.errorCode = code
-            $0.errorMessage = code.message
-        }
-    }
+    private static func failed(_ groupId: String, _ code: ErrorCode) -> Group { Group(refused: code) { $0.groupId = groupId } }
 
     private static func describe(
         _ groupId: String, _ topics: [(name: String, partitions: [Int32])], _ call: Call, then add: @escaping (Group) -> Void

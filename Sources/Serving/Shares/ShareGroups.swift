@@ -40,32 +40,12 @@ enum ShareGroupHeartbeatHandler {
 }
 
 enum ShareGroupDescribeHandler {
-    private typealias Described = ShareGroupDescribeResponse.DescribedGroup
-
     static func handle(_ request: ShareGroupDescribeRequest, _ call: Call) {
-        let operations = request.includeAuthorizedOperations ? AuthorizedOperations.group : Int32.min
-        let isServed = call.shard.shares.isServed
-        GroupResponseCollector<Described>.collect(request.groupIds.count, call) { index in
-            failed(request.groupIds[index], .invalidRequest)
-        } request: { index, add in
-            let groupId = request.groupIds[index]
-            guard isServed else { return add(failed(groupId, .unsupportedVersion)) }
-            call.shard.groups.ask(groupId) { core, token, moment in
-                core.describeShareGroup(groupId, token, moment)
-            } then: { outcome in
-                switch outcome {
-                case .success(var described):
-                    if !described.errorCode.isError { described.authorizedOperations = operations }
-                    add(described)
-                case .failure(let error): add(failed(groupId, error.code))
-                }
-            }
+        let (withOperations, isServed) = (request.includeAuthorizedOperations, call.shard.shares.isServed)
+        call.describeGroups(request.groupIds, withOperations: withOperations, isServed: isServed, isExplained: true) {
+            $0.describeShareGroup($1, $2, $3)
         } done: { groups in
             call.answer(ShareGroupDescribeResponse { $0.groups = groups })
         }
-    }
-
-    private static func failed(_ groupId: String, _ code: ErrorCode) -> Described {
-        Described(refusing: groupId, code, isExplained: true)
     }
 }

@@ -61,17 +61,13 @@ enum DescribeTransactionsHandler {
     private typealias State = DescribeTransactionsResponse.TransactionState
 
     static func handle(_ request: DescribeTransactionsRequest, _ call: Call) {
-        let ids = request.transactionalIds
-        GroupResponseCollector<State>.collect(ids.count, call) { index in
-            State(refusing: ids[index], .invalidRequest)
-        } request: { index, completion in
-            call.shard.transactions.ask(ids[index]) { core, token, _ in
-                core.describe(ids[index], token)
+        GroupResponseCollector<State>.collect(request.transactionalIds, call) {
+            State(refusing: $0, $1)
+        } request: { id, add in
+            call.shard.transactions.ask(id) { core, token, _ in
+                core.describe(id, token)
             } then: { outcome in
-                switch outcome {
-                case .success(let state): completion(state)
-                case .failure(let error): completion(State(refusing: ids[index], error.code))
-                }
+                add(outcome.reply { State(refusing: id, $0) })
             }
         } done: { states in
             call.answer(DescribeTransactionsResponse { $0.transactionStates = states })

@@ -22,10 +22,7 @@ enum EndTransactionHandler {
         call.shard.transactions.askWithProducerId(request.transactionalId) { core, freshId, token, moment in
             core.endTransaction(request, isNewProtocol: isNewProtocol, freshId: freshId, token, moment)
         } then: { outcome in
-            switch outcome {
-            case .success(let response): answer(response)
-            case .failure(let error): answer(EndTxnResponse { $0.errorCode = error.code })
-            }
+            answer(outcome.reply { code in EndTxnResponse { $0.errorCode = code } })
         }
     }
 }

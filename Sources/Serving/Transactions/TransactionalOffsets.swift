@@ -32,12 +32,7 @@ enum TransactionalOffsetsHandler {
         }
         let write = { (permit: UInt64?) in
             let transaction = OffsetTransaction(producerId: request.producerId, epoch: request.producerEpoch, permit: permit)
-            commit(parts.known, in: transaction, call) { outcome in
-                switch outcome {
-                case .success(let response): answer(response)
-                case .failure(let error): refuse(error.code)
-                }
-            }
+            commit(parts.known, in: transaction, call, then: answer)
         }
         call.waitsForOthers()
         let producer = ProducerIdentity(id: request.producerId, epoch: request.producerEpoch)
@@ -60,7 +55,7 @@ enum TransactionalOffsetsHandler {
 
     private static func commit(
         _ request: OffsetCommitRequest, in transaction: OffsetTransaction, _ call: Call,
-        then: @escaping (Result<OffsetCommitResponse, CoordinatorError>) -> Void
+        then: @escaping (OffsetCommitResponse) -> Void
     ) {
         var client = call.groupClient()
         // The version of OffsetCommit whose errors the client knows. Since version 9 they include those of KIP-848 groups.
@@ -68,8 +63,8 @@ enum TransactionalOffsetsHandler {
         let asked = client
         call.askCoordinator(of: request.groupId) { core, token, moment in
             core.commitOffsets(request, in: transaction, asked, token, moment)
-        } then: {
-            then($0)
+        } then: { outcome in
+            then(outcome.reply { .error(request, $0) })
         }
     }
 }

@@ -8,6 +8,7 @@ import Environment
 import Groups
 import Metadata
 import Operations
+import WireProtocol
 
 extension Call {
     /// Returns the client as group coordinators know it. `isNew` gives it a new member id.
@@ -35,5 +36,26 @@ extension Call {
             }
         }
         shard.groups.ask(groupId, within: postDelay, parking: waitsForMembers ? wait : nil, decide: decide, then: then)
+    }
+
+    /// Asks the coordinator of each group for its description. If the node does not serve such groups, each has UNSUPPORTED_VERSION.
+    /// With `isExplained` an error of this node has its text.
+    func describeGroups<Described: GroupDescription>(
+        _ groupIds: [String], withOperations: Bool, isServed: Bool = true, isExplained: Bool = false,
+        decide: @escaping @Sendable (inout GroupCoordinator, String, ReplyToken<Described>, Moment) -> GroupResult,
+        done: @escaping ([Described]) -> Void
+    ) {
+        let failed = { (groupId: String, code: ErrorCode) in Described(groupId, code, isExplained ? code.message : nil) }
+        let operations = withOperations ? AuthorizedOperations.group : Int32.min
+        GroupResponseCollector.collect(
+            groupIds, self, failed: failed,
+            request: { groupId, add in
+                guard isServed else { return add(failed(groupId, .unsupportedVersion)) }
+                self.askCoordinator(of: groupId, { decide(&$0, groupId, $1, $2) }) { outcome in
+                    var described = outcome.reply { failed(groupId, $0) }
+                    if !described.errorCode.isError { described.authorizedOperations = operations }
+                    add(described)
+                }
+            }, done: done)
     }
 }

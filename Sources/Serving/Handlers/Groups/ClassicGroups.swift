@@ -14,17 +14,10 @@ enum JoinGroupHandler {
         call.askCoordinator(of: request.groupId, waitsForMembers: true) { core, token, moment in
             core.joinGroup(request, client, token, moment)
         } then: { outcome in
-            switch outcome {
-            case .success(let response): respond(response, call)
-            case .failure(let error): respond(.error(request.memberId, error.code), call)
-            }
+            var response = outcome.reply { .error(request.memberId, $0) }
+            if call.version < firstVersionWithNullProtocol { response.protocolName = response.protocolName ?? "" }
+            call.answer(response)
         }
-    }
-
-    private static func respond(_ response: JoinGroupResponse, _ call: Call) {
-        var response = response
-        if call.version < firstVersionWithNullProtocol { response.protocolName = response.protocolName ?? "" }
-        call.answer(response)
     }
 }
 
@@ -71,10 +64,7 @@ enum LeaveGroupHandler {
         call.askCoordinator(of: request.groupId) { core, token, moment in
             core.leaveGroup(request, client, token, moment)
         } then: { outcome in
-            switch outcome {
-            case .success(let response): call.answer(response)
-            case .failure(let error): call.answer(LeaveGroupResponse { $0.errorCode = error.code })
-            }
+            call.answer(outcome.reply { code in LeaveGroupResponse { $0.errorCode = code } })
         }
     }
 }

@@ -36,26 +36,11 @@ enum ConsumerGroupHeartbeatHandler {
 }
 
 enum ConsumerGroupDescribeHandler {
-    private typealias Described = ConsumerGroupDescribeResponse.DescribedGroup
-
     static func handle(_ request: ConsumerGroupDescribeRequest, _ call: Call) {
-        let operations = request.includeAuthorizedOperations ? AuthorizedOperations.group : Int32.min
-        let isServed = call.servesConsumerGroups
-        GroupResponseCollector<Described>.collect(request.groupIds.count, call) { index in
-            Described(refusing: request.groupIds[index], .invalidRequest)
-        } request: { index, add in
-            let groupId = request.groupIds[index]
-            guard isServed else { return add(Described(refusing: groupId, .unsupportedVersion)) }
-            call.askCoordinator(of: groupId) { core, token, moment in
-                core.describeConsumerGroup(groupId, token, moment)
-            } then: { outcome in
-                switch outcome {
-                case .success(var described):
-                    if !described.errorCode.isError { described.authorizedOperations = operations }
-                    add(described)
-                case .failure(let error): add(Described(refusing: groupId, error.code))
-                }
-            }
+        call.describeGroups(
+            request.groupIds, withOperations: request.includeAuthorizedOperations, isServed: call.servesConsumerGroups
+        ) {
+            $0.describeConsumerGroup($1, $2, $3)
         } done: { groups in
             call.answer(ConsumerGroupDescribeResponse { $0.groups = groups })
         }

@@ -12,10 +12,10 @@ enum DeleteGroupsHandler {
     static func handle(_ request: DeleteGroupsRequest, _ call: Call) {
         var seen: Set<String> = []
         let names = request.groupsNames.filter { seen.insert($0).inserted }
-        GroupResponseCollector<Result>.collect(names.count, call) { index in
-            Result(refusing: names[index], .invalidRequest)
-        } request: { index, add in
-            delete(names[index], call, then: add)
+        GroupResponseCollector<Result>.collect(names, call) {
+            Result(refusing: $0, $1)
+        } request: { groupId, add in
+            delete(groupId, call, then: add)
         } done: { results in
             call.answer(DeleteGroupsResponse { $0.results = results })
         }

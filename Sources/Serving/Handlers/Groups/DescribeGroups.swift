@@ -18,25 +18,10 @@ enum ListGroupsHandler {
 }
 
 enum DescribeGroupsHandler {
-    private typealias Described = DescribeGroupsResponse.DescribedGroup
-
     static func handle(_ request: DescribeGroupsRequest, _ call: Call) {
-        let operations = request.includeAuthorizedOperations ? AuthorizedOperations.group : Int32.min
         let client = call.groupClient()
-        GroupResponseCollector<Described>.collect(request.groups.count, call) { index in
-            Described(refusing: request.groups[index], .invalidRequest)
-        } request: { index, add in
-            let groupId = request.groups[index]
-            call.askCoordinator(of: groupId) { core, token, moment in
-                core.describeGroup(groupId, client, token, moment)
-            } then: { outcome in
-                switch outcome {
-                case .success(var described):
-                    if !described.errorCode.isError { described.authorizedOperations = operations }
-                    add(described)
-                case .failure(let error): add(Described(refusing: groupId, error.code))
-                }
-            }
+        call.describeGroups(request.groups, withOperations: request.includeAuthorizedOperations) {
+            $0.describeGroup($1, client, $2, $3)
         } done: { groups in
             call.answer(DescribeGroupsResponse { $0.groups = groups })
         }

@@ -18,7 +18,7 @@ enum FindCoordinatorHandler {
         case transaction = 1
         case sharePartition = 2
 
-        var topic: CoordinatorTopic? {
+        var topic: CoordinatorTopic {
             switch self {
             case .group: .groups
             case .transaction: .transactions
@@ -27,81 +27,53 @@ enum FindCoordinatorHandler {
         }
     }
 
-    /// The endpoint of a coordinator, or the error if there is none.
-    private struct Found {
-        var node: Int32 = -1
-        var host = ""
-        var port: Int32 = -1
-        var code = ErrorCode.none
-        /// Error message in versions with several keys.
-        var message = ""
-    }
+    private typealias Found = FindCoordinatorResponse.Coordinator
 
     /// The first version that has several keys in one request.
     private static let firstBatchVersion: Int16 = 4
 
     static func handle(_ request: FindCoordinatorRequest, _ call: Call) {
-        guard let type = KeyType(rawValue: request.keyType), let topic = type.topic, missingFeature(type, call) == nil else {
+        guard let type = KeyType(rawValue: request.keyType), missingFeature(type, call) == nil else {
             return respond(request, call)
         }
-        topic.createIfMissing(call.shard.context) { respond(request, call) }
+        type.topic.createIfMissing(call.shard.context) { respond(request, call) }
     }
 
     private static func respond(_ request: FindCoordinatorRequest, _ call: Call) {
-        guard call.version >= firstBatchVersion else {
-            let found = find(request.key, request.keyType, call)
-            let reason = found.message.isEmpty ? found.code.message : found.message
+        guard call.version < firstBatchVersion else {
             return call.answer(
-                FindCoordinatorResponse {
-                    $0.errorCode = found.code
-                    $0.errorMessage = found.code == .none ? "NONE" : reason
-                    $0.nodeId = found.node
-                    $0.host = found.host
-                    $0.port = found.port
-                })
+                FindCoordinatorResponse { $0.coordinators = request.coordinatorKeys.map { find($0, request.keyType, call) } })
         }
+        let found = find(request.key, request.keyType, call)
+        let reason = found.errorMessage == "" ? found.errorCode.message : found.errorMessage
         call.answer(
             FindCoordinatorResponse {
-                $0.coordinators = request.coordinatorKeys.map { key in
-                    let found = find(key, request.keyType, call)
-                    return FindCoordinatorResponse.Coordinator {
-                        $0.key = key
-                        $0.nodeId = found.node
-                        $0.host = found.host
-                        $0.port = found.port
-                        $0.errorCode = found.code
-                        $0.errorMessage = found.message
-                    }
-                }
+                ($0.nodeId, $0.host, $0.port) = (found.nodeId, found.host, found.port)
+                ($0.errorCode, $0.errorMessage) = (found.errorCode, found.errorCode == .none ? "NONE" : reason)
             })
     }
 
     /// Returns the error for transactions while the cluster does not have them.
-    private static func missingFeature(_ type: KeyType, _ call: Call) -> Found? {
-        guard type == .transaction, let error = call.shard.node.error(without: .transactions) else { return nil }
-        return Found(code: error.code, message: error.text)
+    private static func missingFeature(_ type: KeyType, _ call: Call) -> (code: ErrorCode, text: String)? {
+        type == .transaction ? call.shard.node.error(without: .transactions) : nil
     }
 
+    /// Returns the endpoint of the coordinator, or the error if there is none.
     private static func find(_ key: String, _ type: Int8, _ call: Call) -> Found {
-        if let type = KeyType(rawValue: type), let missing = missingFeature(type, call) { return missing }
-        return switch KeyType(rawValue: type) {
-        case .group: coordinator(of: key, .groups, call)
-        case .transaction: coordinator(of: key, .transactions, call)
-        case .sharePartition:
-            if let key = SharePartitionKey(key) {
-                coordinator(of: key.description, .shares, call)
-            } else {
-                Found(code: .invalidRequest)
-            }
-        case nil: Found(code: .invalidRequest, message: ErrorCode.invalidRequest.message)
+        func missing(_ code: ErrorCode, _ message: String = "") -> Found {
+            Found { ($0.key, $0.nodeId, $0.port, $0.errorCode, $0.errorMessage) = (key, -1, -1, code, message) }
         }
-    }
-
-    private static func coordinator(of key: String, _ topic: CoordinatorTopic, _ call: Call) -> Found {
-        guard let id = call.shard.context.peers.coordinator(of: key, in: topic), let broker = call.shard.view.image.brokers[id],
-            !broker.isFenced,
-            let endpoint = call.shard.server.endpoint(of: broker, for: call.context)
-        else { return Found(code: .coordinatorNotAvailable) }
-        return Found(node: broker.id.rawValue, host: endpoint.host, port: Int32(truncatingIfNeeded: endpoint.port))
+        guard let type = KeyType(rawValue: type) else { return missing(.invalidRequest, ErrorCode.invalidRequest.message) }
+        if let error = missingFeature(type, call) { return missing(error.code, error.text) }
+        guard let name = type == .sharePartition ? SharePartitionKey(key)?.description : key else {
+            return missing(.invalidRequest)
+        }
+        guard let id = call.shard.context.peers.coordinator(of: name, in: type.topic),
+            let broker = call.shard.view.image.brokers[id],
+            !broker.isFenced, let endpoint = broker.endpoint(call.context.listener)
+        else { return missing(.coordinatorNotAvailable) }
+        return Found {
+            ($0.key, $0.nodeId, $0.host, $0.port) = (key, broker.id.rawValue, endpoint.host, Int32(clamping: endpoint.port))
+        }
     }
 }

@@ -27,15 +27,15 @@ package final class GroupResponseCollector<Element: WireStruct> {
     private var byteCount = 0
     private var isRequesting = false
 
-    /// Collects the results of `count` groups. `request` requests the result of the group at an index of the request, `makeError`
-    /// makes the error for a group beyond the byte limit, and `done` gets all results in order.
-    package static func collect(
-        _ count: Int, _ call: Call, makeError: @escaping (Int) -> Element,
-        request: @escaping (Int, @escaping Completion) -> Void,
-        done: @escaping ([Element]) -> Void
+    /// Collects the results of `groups`. `request` requests the result of one, `failed` makes the error for a group beyond the byte
+    /// limit, and `done` gets all results in order.
+    package static func collect<Group>(
+        _ groups: [Group], _ call: Call, failed: @escaping (Group, ErrorCode) -> Element,
+        request: @escaping (Group, @escaping Completion) -> Void, done: @escaping ([Element]) -> Void
     ) {
-        guard count > 0 else { return done([]) }
-        GroupResponseCollector(count, call, makeError, request, done).proceed()
+        guard !groups.isEmpty else { return done([]) }
+        GroupResponseCollector(groups.count, call, { failed(groups[$0], .invalidRequest) }, { request(groups[$0], $1) }, done)
+            .proceed()
     }
 
     private init(

@@ -18,10 +18,7 @@ enum OffsetCommitHandler {
         call.askCoordinator(of: request.groupId) { core, token, moment in
             core.commitOffsets(commit, client, token, moment)
         } then: { outcome in
-            switch outcome {
-            case .success(let response): call.answer(parts.complete(response))
-            case .failure(let error): call.answer(parts.complete(.error(commit, error.code)))
-            }
+            call.answer(parts.complete(outcome.reply { .error(commit, $0) }))
         }
     }
 }
@@ -85,17 +82,9 @@ enum OffsetDeleteHandler {
         call.askCoordinator(of: request.groupId) { core, token, moment in
             core.deleteOffsets(asked, client, token, moment)
         } then: { outcome in
-            switch outcome {
-            case .success(let response): respond(response, unknown, call)
-            case .failure(let error): call.answer(OffsetDeleteResponse { $0.errorCode = error.code })
-            }
+            var response = outcome.reply { code in OffsetDeleteResponse { $0.errorCode = code } }
+            if !response.errorCode.isError { response.topics.append(unknown, by: \.name) { $0.partitions += $1.partitions } }
+            call.answer(response)
         }
-    }
-
-    private static func respond(_ response: OffsetDeleteResponse, _ unknown: [Topic], _ call: Call) {
-        var response = response
-        guard !response.errorCode.isError else { return call.answer(response) }
-        response.topics.append(unknown, by: \.name) { $0.partitions += $1.partitions }
-        call.answer(response)
     }
 }

@@ -31,10 +31,10 @@ enum OffsetFetchHandler {
                 call.answer(OffsetFetchResponse(only: $0, version: call.version))
             }
         }
-        GroupResponseCollector<GroupResult>.collect(request.groups.count, call) { index in
-            .error(request.groups[index], .invalidRequest)
-        } request: { index, add in
-            fetch(request.groups[index], request.requireStable, call, then: add)
+        GroupResponseCollector<GroupResult>.collect(request.groups, call) {
+            .error($0, $1)
+        } request: { group, add in
+            fetch(group, request.requireStable, call, then: add)
         } done: { groups in
             call.answer(OffsetFetchResponse { $0.groups = groups })
         }

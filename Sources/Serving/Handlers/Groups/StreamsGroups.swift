@@ -67,26 +67,11 @@ enum StreamsGroupHeartbeatHandler {
 }
 
 enum StreamsGroupDescribeHandler {
-    private typealias Described = StreamsGroupDescribeResponse.DescribedGroup
-
     static func handle(_ request: StreamsGroupDescribeRequest, _ call: Call) {
-        let operations = request.includeAuthorizedOperations ? AuthorizedOperations.group : Int32.min
         let isServed = call.streamsError == nil
-        GroupResponseCollector<Described>.collect(request.groupIds.count, call) { index in
-            Described(failing: request.groupIds[index], .invalidRequest)
-        } request: { index, add in
-            let groupId = request.groupIds[index]
-            guard isServed else { return add(Described(failing: groupId, .unsupportedVersion)) }
-            call.askCoordinator(of: groupId) { core, token, _ in
-                core.describeStreamsGroup(groupId, wantsTopologyDescription: request.includeTopologyDescription, token)
-            } then: { outcome in
-                switch outcome {
-                case .success(var described):
-                    if !described.errorCode.isError { described.authorizedOperations = operations }
-                    add(described)
-                case .failure(let error): add(Described(failing: groupId, error.code))
-                }
-            }
+        call.describeGroups(request.groupIds, withOperations: request.includeAuthorizedOperations, isServed: isServed) {
+            core, id, token, _ in
+            core.describeStreamsGroup(id, wantsTopologyDescription: request.includeTopologyDescription, token)
         } done: { groups in
             call.answer(StreamsGroupDescribeResponse { $0.groups = groups })
         }

@@ -23,12 +23,9 @@ enum InitProducerIdHandler {
         call.shard.transactions.askWithProducerId(transactionalId) { core, freshId, token, moment in
             core.initProducerId(request, freshId: freshId, token, moment)
         } then: { outcome in
-            switch outcome {
-            case .success(var response):
-                if call.version < firstVersionWithFenced { response.errorCode = response.errorCode.forOldProducers }
-                call.answer(response)
-            case .failure(let error): call.answer(.refused(error.code))
-            }
+            var response = outcome.reply(or: InitProducerIdResponse.refused)
+            if call.version < firstVersionWithFenced { response.errorCode = response.errorCode.forOldProducers }
+            call.answer(response)
         }
     }
 
