@@ -5,43 +5,7 @@ package import Basics
 package import ClusterImage
 package import WireProtocol
 
-/// A replica and its log directory.
-package struct DirectoryAssignment: Hashable, Sendable {
-    package var topicId: Uuid
-    package var partition: Int32
-    package var directory: Uuid
-
-    package init(topicId: Uuid, partition: Int32, directory: Uuid) {
-        self.topicId = topicId
-        self.partition = partition
-        self.directory = directory
-    }
-}
-
 extension Controller {
-    /// Records the log directories of replicas on `broker`. Returns no records at levels of `metadata.version` without directory
-    /// ids.
-    package func assign(_ assignments: [DirectoryAssignment], of broker: NodeId) -> [VersionedRecord] {
-        let version = image.recordVersions.partition
-        guard version >= 1 else { return [] }
-        var records: [VersionedRecord] = []
-        for assignment in assignments {
-            guard let partition = image.topics[assignment.topicId]?.partitions[assignment.partition],
-                let position = partition.replicas.firstIndex(of: broker),
-                partition.directory(of: broker) != assignment.directory
-            else { continue }
-            let change = PartitionChangeRecord {
-                $0.topicId = assignment.topicId
-                $0.partitionId = assignment.partition
-                var directories = partition.replicas.map { partition.directory(of: $0) ?? .zero }
-                directories[position] = assignment.directory
-                $0.directories = directories
-            }
-            records.append(VersionedRecord(.partitionChange(change), version))
-        }
-        return records
-    }
-
     /// Decides an AssignReplicasToDirs request (KIP-858). A replica in an offline directory leaves the ISR; a replica that is in
     /// an online directory again may lead.
     package func assignReplicas(

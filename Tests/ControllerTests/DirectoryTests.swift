@@ -36,11 +36,24 @@ import WireProtocol
             })
         commit(decision.records, to: &controller)
         let topic = try #require(controller.image.topicIds["t"])
-        let assignments = [(Int32(0), first), (1, second)].map {
-            DirectoryAssignment(topicId: topic, partition: $0.0, directory: $0.1)
-        }
-        commit(controller.assign(assignments, of: broker), to: &controller)
+        commit(assign(0, of: topic, to: first, controller).records, to: &controller)
+        commit(assign(1, of: topic, to: second, controller).records, to: &controller)
         return (controller, topic)
+    }
+
+    private static func assign(
+        _ partition: Int32, of topic: Uuid, to folder: Uuid, _ controller: Controller
+    ) -> Decision<AssignReplicasToDirsResponse> {
+        let assigned = AssignReplicasToDirsRequest.TopicData {
+            $0.topicId = topic
+            $0.partitions = [AssignReplicasToDirsRequest.PartitionData { $0.partitionIndex = partition }]
+        }
+        return controller.assignReplicas(
+            AssignReplicasToDirsRequest {
+                $0.brokerId = broker.rawValue
+                $0.brokerEpoch = controller.image.brokers[broker]?.epoch ?? -1
+                $0.directories = [AssignReplicasToDirsRequest.DirectoryData { ($0.id, $0.topics) = (folder, [assigned]) }]
+            })
     }
 
     private static func register(_ directories: [Uuid], in controller: inout Controller) {
@@ -58,30 +71,14 @@ import WireProtocol
         let (controller, topic) = try Self.make()
         #expect(controller.image.topics[topic]?.partitions[0]?.directories == [Self.first])
         #expect(controller.image.topics[topic]?.partitions[1]?.directories == [Self.second])
-        let again = DirectoryAssignment(topicId: topic, partition: 0, directory: Self.first)
-        #expect(controller.assign([again], of: Self.broker).isEmpty)
+        #expect(Self.assign(0, of: topic, to: Self.first, controller).records.isEmpty)
     }
 
     @Test(arguments: [Int16(0), 1])
     func `a replica that is lost leads no more until it is in a folder again`(eligible: Int16) throws {
         var (controller, topic) = try Self.make(eligible: eligible)
         func assign(_ folder: Uuid) -> ErrorCode? {
-            let decision = controller.assignReplicas(
-                AssignReplicasToDirsRequest {
-                    $0.brokerId = 1
-                    $0.brokerEpoch = controller.image.brokers[Self.broker]?.epoch ?? -1
-                    $0.directories = [
-                        AssignReplicasToDirsRequest.DirectoryData {
-                            $0.id = folder
-                            $0.topics = [
-                                AssignReplicasToDirsRequest.TopicData {
-                                    $0.topicId = topic
-                                    $0.partitions = [AssignReplicasToDirsRequest.PartitionData { $0.partitionIndex = 0 }]
-                                }
-                            ]
-                        }
-                    ]
-                })
+            let decision = Self.assign(0, of: topic, to: folder, controller)
             Self.commit(decision.records, to: &controller)
             return decision.reply.directories.first?.topics.first?.partitions.first?.errorCode
         }
