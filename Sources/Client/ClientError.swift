@@ -4,6 +4,9 @@ package import Channel
 import Environment
 package import WireProtocol
 
+/// Gets the result of an operation.
+package typealias ResultHandler<Value> = (Result<Value, ClientError>) -> Void
+
 /// Why one attempt of an operation failed.
 package enum AttemptError: Error, Hashable, Sendable, CustomStringConvertible {
     case channel(ChannelError)
@@ -78,5 +81,12 @@ package enum ClientError: Error, Hashable, Sendable, CustomStringConvertible {
     /// Makes an error with the broker's message, or with the general text of the code if there is no message.
     static func refused(_ code: ErrorCode, _ what: String, _ message: String?) -> ClientError {
         .refused(code, "\(what): \(message.flatMap { $0.isEmpty ? nil : $0 } ?? code.message)")
+    }
+}
+
+extension ErrorCode {
+    /// Throws unless the code is no error. `what` names the subject of the request, and `message` is that of the broker.
+    func check(_ what: String, _ message: String? = nil) throws(ClientError) {
+        if isError { throw .refused(self, what, message) }
     }
 }

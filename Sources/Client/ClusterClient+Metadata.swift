@@ -9,7 +9,7 @@ struct MetadataRefresh {
     var isInFlight = false
     /// The topics of the next request. Nil for all topics.
     var requestedTopics: Set<String>? = []
-    var waiting: [(Result<ClusterMetadata, ClientError>) -> Void] = []
+    var waiting: [ResultHandler<ClusterMetadata>] = []
     var deadline = Instant(nanoseconds: .min)
     /// The instant of the last response that contained the topic.
     var updatedAt: [String: Instant] = [:]
@@ -19,9 +19,7 @@ struct MetadataRefresh {
 
 extension ClusterClient {
     /// Requests the brokers and `topics`, or all topics if it is nil. An unknown topic has an `error` in its `TopicInfo`.
-    package func refreshMetadata(
-        topics: [String]?, deadline: Instant, completion: @escaping (Result<ClusterMetadata, ClientError>) -> Void
-    ) {
+    package func refreshMetadata(topics: [String]?, deadline: Instant, completion: @escaping ResultHandler<ClusterMetadata>) {
         if let topics { refresh.requestedTopics?.formUnion(topics) } else { refresh.requestedTopics = nil }
         refresh.waiting.append(completion)
         refresh.deadline = max(refresh.deadline, deadline)
@@ -33,23 +31,17 @@ extension ClusterClient {
     /// Returns a topic from the metadata, and requests it if it is missing or old. Waits until each partition has a leader. Fails
     /// with `.unknownTopicOrPartition` if the topic does not exist. With several brokers, the error counts only when it lasts for
     /// `settings.propagation`, since some brokers learn of a new topic later.
-    package func topic(
-        _ name: String, deadline: Instant, completion: @escaping (Result<TopicInfo, ClientError>) -> Void
-    ) {
+    package func topic(_ name: String, deadline: Instant, completion: @escaping ResultHandler<TopicInfo>) {
         topic(name, deadline: deadline, knownBy: loop.now + settings.propagation, isComing: false, completion: completion)
     }
 
     /// Waits for a topic that is being created.
-    func topic(
-        _ name: String, deadline: Instant, comesWithin time: Duration,
-        completion: @escaping (Result<TopicInfo, ClientError>) -> Void
-    ) {
+    func topic(_ name: String, deadline: Instant, comesWithin time: Duration, completion: @escaping ResultHandler<TopicInfo>) {
         topic(name, deadline: deadline, knownBy: loop.now + time, isComing: true, completion: completion)
     }
 
     private func topic(
-        _ name: String, deadline: Instant, knownBy: Instant, isComing: Bool,
-        completion: @escaping (Result<TopicInfo, ClientError>) -> Void
+        _ name: String, deadline: Instant, knownBy: Instant, isComing: Bool, completion: @escaping ResultHandler<TopicInfo>
     ) {
         if let known = metadata[name], !known.error.isError, !isOld(topic: name) {
             return loop.runNext { completion(.success(known)) }

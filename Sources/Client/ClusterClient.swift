@@ -62,7 +62,7 @@ package final class ClusterClient {
     /// Sends `request` until it has a response or `deadline` passes. The caller must check the error codes in the response.
     package func request<Request: RequestMessage>(
         _ request: Request, to destination: Destination, deadline: Instant, isRepeatable: Bool = true,
-        completion: @escaping (Result<Request.Response, ClientError>) -> Void
+        completion: @escaping ResultHandler<Request.Response>
     ) {
         let attempt = RequestAttempt(self, request, destination, deadline, completion)
         attempt.isRepeatable = isRepeatable
@@ -109,7 +109,7 @@ final class RequestAttempt<Request: RequestMessage> {
     private let request: Request
     private let destination: Destination
     private let deadline: Instant
-    private let completion: (Result<Request.Response, ClientError>) -> Void
+    private let completion: ResultHandler<Request.Response>
     private var last: ChannelError?
     private var backoff = Backoff()
     /// Else a request that may have reached a broker is not sent again.
@@ -117,7 +117,7 @@ final class RequestAttempt<Request: RequestMessage> {
 
     init(
         _ client: ClusterClient, _ request: Request, _ destination: Destination, _ deadline: Instant,
-        _ completion: @escaping (Result<Request.Response, ClientError>) -> Void
+        _ completion: @escaping ResultHandler<Request.Response>
     ) {
         self.client = client
         self.request = request

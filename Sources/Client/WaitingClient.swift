@@ -14,17 +14,19 @@ package protocol WaitingClient: Sendable {
 }
 
 extension WaitingClient {
+    /// Runs an operation that must end within `timeout`, and returns its result.
+    package func call<Value: Sendable>(
+        within timeout: Duration, _ body: @escaping @Sendable (Admin, @escaping (Value) -> Void) -> Void
+    ) -> Value { call { client, done in body(Admin(client, timeout: timeout), done) } }
+
     /// Runs an operation with a deadline, and returns its result.
     package func result<Value: Sendable>(
-        _ body: @escaping @Sendable (Admin, @escaping (Result<Value, ClientError>) -> Void) -> Void
-    ) -> Result<Value, ClientError> {
-        let timeout = timeout
-        return call { client, done in body(Admin(client, timeout: timeout), done) }
-    }
+        _ body: @escaping @Sendable (Admin, @escaping ResultHandler<Value>) -> Void
+    ) -> Result<Value, ClientError> { call(within: timeout, body) }
 
     /// Runs an operation with a deadline.
     package func ask<Value: Sendable>(
-        _ body: @escaping @Sendable (Admin, @escaping (Result<Value, ClientError>) -> Void) -> Void
+        _ body: @escaping @Sendable (Admin, @escaping ResultHandler<Value>) -> Void
     ) throws(ClientError) -> Value { try result(body).get() }
 
     /// The record at an offset; nil if there is none, as after a compaction.

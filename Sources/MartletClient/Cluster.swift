@@ -96,7 +96,7 @@ public final class Cluster: Sendable {
 
     /// Runs `body` inside the event loop and returns the result that `body` passes to its last argument.
     func request<Value: Sendable>(
-        _ body: @escaping @Sendable (Admin, @escaping (Result<Value, ClientError>) -> Void) -> Void
+        _ body: @escaping @Sendable (Admin, @escaping ResultHandler<Value>) -> Void
     ) async throws(ClusterError) -> Value {
         let client = client
         let timeout = timeout

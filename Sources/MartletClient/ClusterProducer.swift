@@ -151,9 +151,9 @@ private final class DeliveryCollector {
     private var positions: [RecordPosition] = []
     private var missing: Int
     private var error: ClientError?
-    private let done: (Result<[RecordPosition], ClientError>) -> Void
+    private let done: ResultHandler<[RecordPosition]>
 
-    init(_ count: Int, _ done: @escaping (Result<[RecordPosition], ClientError>) -> Void) {
+    init(_ count: Int, _ done: @escaping ResultHandler<[RecordPosition]>) {
         missing = count
         self.done = done
     }

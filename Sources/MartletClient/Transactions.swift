@@ -67,9 +67,7 @@ public final class TransactionalProducer: Sendable {
         }
     }
 
-    func run(
-        _ body: @escaping @Sendable (Producer, Instant, @escaping (Result<Void, ClientError>) -> Void) -> Void
-    ) async throws(ClusterError) {
+    func run(_ body: @escaping @Sendable (Producer, Instant, @escaping ResultHandler<Void>) -> Void) async throws(ClusterError) {
         let producer = producer
         let result: Result<Void, ClientError> = await withCheckedContinuation { continuation in
             cluster.loop.post {

@@ -6,59 +6,40 @@ import Environment
 import WireProtocol
 
 extension Admin {
-    package func listRules(_ filter: AccessFilter, completion: @escaping (Result<[AccessRule], ClientError>) -> Void) {
-        client.request(filter.request, to: .any, deadline: deadline) { result in
-            completion(
-                result.flatMap { response in
-                    let error = Self.error(response.errorCode, "the access rules", response.errorMessage)
-                    return error.map { .failure($0) } ?? .success(AccessRule.rules(response))
-                })
+    package func listRules(_ filter: AccessFilter, completion: @escaping ResultHandler<[AccessRule]>) {
+        send(filter.request, to: .any, completion: completion) { response throws(ClientError) in
+            try response.errorCode.check("the access rules", response.errorMessage)
+            return AccessRule.rules(response)
         }
     }
 
     /// Creates the rules that do not exist yet.
-    package func createRules(_ rules: [AccessRule], completion: @escaping (Result<Void, ClientError>) -> Void) {
-        client.request(CreateAclsRequest { $0.creations = rules.map(\.creation) }, to: .any, deadline: deadline) { result in
-            completion(
-                result.flatMap { response in
-                    let error = zip(rules, response.results).compactMap { rule, result in
-                        Self.error(result.errorCode, "\(rule)", result.errorMessage)
-                    }.first
-                    return error.map { .failure($0) } ?? .success(())
-                })
+    package func createRules(_ rules: [AccessRule], completion: @escaping ResultHandler<Void>) {
+        let request = CreateAclsRequest { $0.creations = rules.map(\.creation) }
+        send(request, to: .any, completion: completion) { response throws(ClientError) in
+            for (rule, result) in zip(rules, response.results) { try result.errorCode.check("\(rule)", result.errorMessage) }
         }
     }
 
     /// Deletes the rules that match a filter, and returns them.
-    package func deleteRules(_ filters: [AccessFilter], completion: @escaping (Result<[AccessRule], ClientError>) -> Void) {
-        client.request(DeleteAclsRequest { $0.filters = filters.map(\.deletion) }, to: .any, deadline: deadline) { result in
-            completion(
-                result.flatMap { response in
-                    let error = response.filterResults.compactMap {
-                        Self.error($0.errorCode, "the access rules", $0.errorMessage)
-                    }.first
-                    return error.map { .failure($0) } ?? .success(AccessRule.rules(response))
-                })
+    package func deleteRules(_ filters: [AccessFilter], completion: @escaping ResultHandler<[AccessRule]>) {
+        let request = DeleteAclsRequest { $0.filters = filters.map(\.deletion) }
+        send(request, to: .any, completion: completion) { response throws(ClientError) in
+            for result in response.filterResults { try result.errorCode.check("the access rules", result.errorMessage) }
+            return AccessRule.rules(response)
         }
     }
 
     /// The settings of the authorizer, as a broker has them.
-    package func accessPolicy(completion: @escaping (Result<AccessPolicy, ClientError>) -> Void) {
-        client.refreshMetadata(topics: [], deadline: deadline) { [self] result in
-            guard case .success(let metadata) = result, let broker = metadata.brokers.first else {
-                return completion(result.map { _ in AccessPolicy() })
-            }
-            describeConfigs(.broker(broker.id)) { result in
-                completion(
-                    result.map { entries in
-                        func value(_ key: String) -> String { entries.first { $0.name == key }?.value ?? "" }
-                        let users = value("super.users").split(separator: ";").compactMap {
-                            Principal($0.drop(while: \.isWhitespace))
-                        }
-                        return AccessPolicy(
-                            superUsers: Set(users), allowsWithoutRules: value("allow.everyone.if.no.acl.found") == "true")
-                    })
-            }
+    package func accessPolicy(completion: @escaping ResultHandler<AccessPolicy>) {
+        withMetadata(orFail: completion) { metadata in
+            guard let broker = metadata.brokers.first else { return completion(.success(AccessPolicy())) }
+            describeConfigs(.broker(broker.id)) { completion($0.map(Self.policy)) }
         }
+    }
+
+    private static func policy(_ entries: [ConfigEntry]) -> AccessPolicy {
+        let users = (entries["super.users"] ?? "").split(separator: ";").compactMap { Principal($0.drop(while: \.isWhitespace)) }
+        return AccessPolicy(superUsers: Set(users), allowsWithoutRules: entries["allow.everyone.if.no.acl.found"] == "true")
     }
 }

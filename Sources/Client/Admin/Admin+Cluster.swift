@@ -14,12 +14,9 @@ package struct ClusterDescription: Hashable, Sendable {
 
 extension Admin {
     /// Returns the cluster's id, controller and brokers from the metadata.
-    package func describeCluster(completion: @escaping (Result<ClusterDescription, ClientError>) -> Void) {
-        client.refreshMetadata(topics: [], deadline: deadline) { result in
-            completion(
-                result.map {
-                    ClusterDescription(clusterId: $0.clusterId ?? "", controller: $0.controller, brokers: $0.brokers)
-                })
+    package func describeCluster(completion: @escaping ResultHandler<ClusterDescription>) {
+        withMetadata(orFail: completion) {
+            completion(.success(ClusterDescription(clusterId: $0.clusterId ?? "", controller: $0.controller, brokers: $0.brokers)))
         }
     }
 }

@@ -116,6 +116,16 @@ package struct ConfigEntry: Hashable, Sendable {
     }
 }
 
+extension [ConfigEntry] {
+    /// The value of a key; nil if it has none.
+    package subscript(key: String) -> String? { first { $0.name == key }?.value }
+
+    /// The values by their keys. Keys without a value are left out.
+    package var values: [String: String] {
+        Dictionary(compactMap { entry in entry.value.map { (entry.name, $0) } }) { first, _ in first }
+    }
+}
+
 /// A change of a configuration entry.
 package struct ConfigChange: Hashable, Sendable {
     package enum Operation: Int8, Sendable {
@@ -138,10 +148,7 @@ package struct ConfigChange: Hashable, Sendable {
 
 extension Admin {
     /// Returns the entry `key` of several topics or groups by their names. Those without a value are left out.
-    package func configs(
-        _ owners: [ConfigResource], key: String,
-        completion: @escaping (Result<[String: String], ClientError>) -> Void
-    ) {
+    package func configs(_ owners: [ConfigResource], key: String, completion: @escaping ResultHandler<[String: String]>) {
         configs(owners, keys: [key]) { result in
             completion(result.map { found in found.compactMapValues { $0.first?.value } })
         }
@@ -149,55 +156,26 @@ extension Admin {
 
     /// Returns the entries `keys` of several topics or groups by their names; all entries without `keys`. All owners must be of one broker.
     package func configs(
-        _ owners: [ConfigResource], keys: [String]?,
-        completion: @escaping (Result<[String: [ConfigEntry]], ClientError>) -> Void
+        _ owners: [ConfigResource], keys: [String]?, completion: @escaping ResultHandler<[String: [ConfigEntry]]>
     ) {
         guard !owners.isEmpty else { return completion(.success([:])) }
-        let request = DescribeConfigsRequest {
-            $0.resources = owners.map { owner in
-                DescribeConfigsRequest.DescribeConfigsResource {
-                    $0.resourceType = owner.type
-                    $0.resourceName = owner.name
-                    $0.configurationKeys = keys
-                }
-            }
-        }
-        retrying(request, to: { _ in owners[0].destination }) {
-            $0.results.first?.errorCode
-        } completion: { result in
-            completion(
-                result.map { response in
-                    Dictionary(response.results.map { ($0.resourceName, Self.entries($0)) }) { first, _ in first }
-                })
+        let request = DescribeConfigsRequest(owners.map { ($0.type, $0.name) }, keys: keys)
+        send(request, to: owners[0].destination, retrying: \.results.first?.errorCode, completion: completion) { response in
+            Dictionary(response.results.map { ($0.resourceName, Self.entries($0)) }) { first, _ in first }
         }
     }
 
     /// Returns the entries of a resource, sorted by name.
-    package func describeConfigs(
-        _ resource: ConfigResource,
-        completion: @escaping (Result<[ConfigEntry], ClientError>) -> Void
-    ) {
-        let request = DescribeConfigsRequest {
-            $0.includeSynonyms = true
-            $0.resources = [
-                DescribeConfigsRequest.DescribeConfigsResource {
-                    $0.resourceType = resource.type
-                    $0.resourceName = resource.name
-                    $0.configurationKeys = nil
-                }
-            ]
+    package func describeConfigs(_ resource: ConfigResource, completion: @escaping ResultHandler<[ConfigEntry]>) {
+        var request = DescribeConfigsRequest([(resource.type, resource.name)])
+        request.includeSynonyms = true
+        let code = { (response: DescribeConfigsResponse) in
+            Self.retriable(response.results.prefix(1).map(\.errorCode), but: .unknownTopicOrPartition)
         }
-        retrying(request, to: { _ in resource.destination }) { response in
-            response.results.first.map(\.errorCode).flatMap { $0 == .unknownTopicOrPartition ? nil : $0 }
-        } completion: { result in
-            completion(
-                result.flatMap { response in
-                    guard let item = response.results.first else { return .success([]) }
-                    if let error = Self.error(item.errorCode, resource.title, item.errorMessage) {
-                        return .failure(error)
-                    }
-                    return .success(Self.entries(item))
-                })
+        send(request, to: resource.destination, retrying: code, completion: completion) { response throws(ClientError) in
+            guard let item = response.results.first else { return [] }
+            try item.errorCode.check(resource.title, item.errorMessage)
+            return Self.entries(item)
         }
     }
 
@@ -215,7 +193,7 @@ extension Admin {
     package func alterConfigs(
         _ resource: ConfigResource, _ changes: [ConfigChange], validateOnly: Bool = false,
         by destination: Destination? = nil,
-        completion: @escaping (Result<Void, ClientError>) -> Void
+        completion: @escaping ResultHandler<Void>
     ) {
         let request = IncrementalAlterConfigsRequest {
             $0.validateOnly = validateOnly
@@ -233,14 +211,23 @@ extension Admin {
                 }
             ]
         }
-        retrying(request, to: { _ in destination ?? resource.destination }) { response in
-            response.responses.first.map(\.errorCode).flatMap { $0 == .unknownTopicOrPartition ? nil : $0 }
-        } completion: { result in
-            completion(
-                result.flatMap { response in
-                    let item = response.responses.first
-                    return Self.outcome(item?.errorCode ?? .unknownServerError, resource.title, item?.errorMessage)
-                })
+        let code = { (response: IncrementalAlterConfigsResponse) in
+            Self.retriable(response.responses.prefix(1).map(\.errorCode), but: .unknownTopicOrPartition)
+        }
+        send(request, to: destination ?? resource.destination, retrying: code, completion: completion) {
+            response throws(ClientError) in
+            let item = response.responses.first
+            try (item?.errorCode ?? .unknownServerError).check(resource.title, item?.errorMessage)
+        }
+    }
+}
+
+extension DescribeConfigsRequest {
+    /// Asks for `keys` of each resource; for all entries without them.
+    init(_ resources: [(type: Int8, name: String)], keys: [String]? = nil) {
+        self.init()
+        self.resources = resources.map { type, name in
+            DescribeConfigsResource { ($0.resourceType, $0.resourceName, $0.configurationKeys) = (type, name, keys) }
         }
     }
 }

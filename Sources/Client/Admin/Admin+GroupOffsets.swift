@@ -42,12 +42,10 @@ extension Admin {
     package func fetchOffsets(
         _ link: CoordinatorClient, partitions: [TopicPartition]?, requireStable: Bool = false,
         member: MemberIdentity? = nil,
-        completion: @escaping (Result<[CommittedOffset], ClientError>) -> Void
+        completion: @escaping ResultHandler<[CommittedOffset]>
     ) {
-        let client = client
         let topics = partitions.map { byTopic($0) }
-        let names = topics?.map(\.topic) ?? []
-        let send = { [self] in
+        withIds(of: topics?.map(\.topic) ?? []) {
             let request = OffsetFetchRequest {
                 $0.groupId = link.key
                 $0.topics = topics?.map { topic in
@@ -76,16 +74,17 @@ extension Admin {
                 switch result {
                 case .failure(let error): completion(.failure(error))
                 case .success(let response):
-                    resolveNames(response) {
-                        self.handleOffsets(response, link, partitions, requireStable, member, completion)
-                    }
+                    resolveNames(response) { handleOffsets(response, link, partitions, requireStable, member, completion) }
                 }
             }
         }
-        // Newer versions of the request contain the ids of the topics.
-        let unknown = names.filter { client.metadata[$0]?.id ?? .zero == .zero }
-        guard !unknown.isEmpty else { return send() }
-        client.refreshMetadata(topics: unknown, deadline: deadline) { _ in send() }
+    }
+
+    /// Calls `body` when the client has asked for the ids of `topics`, which newer versions of the requests contain.
+    private func withIds(of topics: [String], _ body: @escaping () -> Void) {
+        let unknown = topics.filter { client.metadata[$0]?.id ?? .zero == .zero }
+        guard !unknown.isEmpty else { return body() }
+        client.refreshMetadata(topics: unknown, deadline: deadline) { _ in body() }
     }
 
     /// Requests the names of topics for which the response contains only the ids.
@@ -102,7 +101,7 @@ extension Admin {
     private func handleOffsets(
         _ response: OffsetFetchResponse, _ link: CoordinatorClient, _ partitions: [TopicPartition]?, _ requireStable: Bool,
         _ member: MemberIdentity?,
-        _ completion: @escaping (Result<[CommittedOffset], ClientError>) -> Void
+        _ completion: @escaping ResultHandler<[CommittedOffset]>
     ) {
         let code = Self.code(response)
         guard !code.isError else { return completion(.failure(.refused(code, "group '\(link.key)'", nil))) }
@@ -163,12 +162,11 @@ extension Admin {
     package func commitOffsets(
         _ link: CoordinatorClient, _ offsets: [OffsetToCommit], member: MemberIdentity? = nil,
         while isDue: @escaping () -> Bool = { true },
-        completion: @escaping (Result<[OffsetOutcome], ClientError>) -> Void
+        completion: @escaping ResultHandler<[OffsetOutcome]>
     ) {
-        let client = client
         let byPartition = Dictionary(offsets.map { ($0.partition, $0) }) { _, last in last }
         let topics = byTopic(Array(byPartition.keys))
-        let send = {
+        withIds(of: topics.map(\.topic)) {
             let request = OffsetCommitRequest {
                 $0.groupId = link.key
                 $0.memberId = member?.memberId ?? ""
@@ -192,9 +190,6 @@ extension Admin {
                 completion(result.map { Self.outcomes($0, client) })
             }
         }
-        let unknown = topics.map(\.topic).filter { client.metadata[$0]?.id ?? .zero == .zero }
-        guard !unknown.isEmpty else { return send() }
-        client.refreshMetadata(topics: unknown, deadline: deadline) { _ in send() }
     }
 
     /// Returns the error of the first partition: an error of the whole group appears at each partition.
@@ -213,8 +208,7 @@ extension Admin {
 
     /// Deletes the committed offsets of partitions that no member reads (KIP-496).
     package func deleteOffsets(
-        _ link: CoordinatorClient, _ partitions: [TopicPartition],
-        completion: @escaping (Result<[OffsetOutcome], ClientError>) -> Void
+        _ link: CoordinatorClient, _ partitions: [TopicPartition], completion: @escaping ResultHandler<[OffsetOutcome]>
     ) {
         let request = OffsetDeleteRequest {
             $0.groupId = link.key
@@ -227,19 +221,11 @@ extension Admin {
                 }
             }
         }
-        link.send(request, deadline: deadline, code: \.errorCode) { result in
-            completion(
-                result.flatMap { response in
-                    guard !response.errorCode.isError else {
-                        return .failure(.refused(response.errorCode, "group '\(link.key)'", nil))
-                    }
-                    return .success(
-                        response.topics.flatMap { topic in
-                            topic.partitions.map {
-                                OffsetOutcome(partition: TopicPartition(topic.name, $0.partitionIndex), code: $0.errorCode)
-                            }
-                        })
-                })
+        send(request, over: link, code: \.errorCode, completion: completion) { response throws(ClientError) in
+            try response.errorCode.check("group '\(link.key)'")
+            return response.topics.flatMap { topic in
+                topic.partitions.map { OffsetOutcome(partition: TopicPartition(topic.name, $0.partitionIndex), code: $0.errorCode) }
+            }
         }
     }
 }

@@ -57,24 +57,21 @@ package struct DescribedGroup: Hashable, Sendable {
 
 extension Admin {
     /// Returns all groups of the cluster, sorted by id. `states` and `types` filter them unless they are empty.
-    package func listGroups(
-        states: [String] = [], types: [String] = [],
-        completion: @escaping (Result<[ListedGroup], ClientError>) -> Void
-    ) {
+    package func listGroups(states: [String] = [], types: [String] = [], completion: @escaping ResultHandler<[ListedGroup]>) {
         let request = ListGroupsRequest {
             $0.statesFilter = states
             $0.typesFilter = types
         }
-        onAllBrokers(request, code: \.errorCode) { result in
-            completion(
-                result.map { responses in
-                    responses.flatMap { node, response in response.groups.map { ListedGroup($0, node) } }.sorted { $0.id < $1.id }
-                })
+        onAllBrokers(request, code: \.errorCode, completion: sorting(by: \.id, completion)) { response, node in
+            response.groups.map {
+                ListedGroup(
+                    id: $0.groupId, type: $0.groupType, protocolType: $0.protocolType, state: $0.groupState, coordinator: node)
+            }
         }
     }
 
     /// Returns a group with its members, for all group protocols.
-    package func describeGroup(_ link: CoordinatorClient, completion: @escaping (Result<DescribedGroup, ClientError>) -> Void) {
+    package func describeGroup(_ link: CoordinatorClient, completion: @escaping ResultHandler<DescribedGroup>) {
         let request = ConsumerGroupDescribeRequest { $0.groupIds = [link.key] }
         let code: (ConsumerGroupDescribeResponse) -> ErrorCode = { $0.groups.first?.errorCode ?? .none }
         link.send(request, deadline: deadline, code: code) { result in
@@ -86,9 +83,7 @@ extension Admin {
         }
     }
 
-    private func describeClassicGroup(
-        _ link: CoordinatorClient, completion: @escaping (Result<DescribedGroup, ClientError>) -> Void
-    ) {
+    private func describeClassicGroup(_ link: CoordinatorClient, completion: @escaping ResultHandler<DescribedGroup>) {
         let request = DescribeGroupsRequest { $0.groups = [link.key] }
         let code: (DescribeGroupsResponse) -> ErrorCode = { $0.groups.first?.errorCode ?? .none }
         link.send(request, deadline: deadline, code: code) { result in
@@ -110,36 +105,19 @@ extension Admin {
     private func describedClassic(
         _ result: Result<DescribeGroupsResponse, ClientError>, _ link: CoordinatorClient
     ) -> Result<DescribedGroup, ClientError> {
-        result.flatMap { response in
-            guard let group = response.groups.first else {
-                return .failure(.refused(.groupIdNotFound, "group '\(link.key)'", nil))
-            }
-            guard !group.errorCode.isError else {
-                return .failure(.refused(group.errorCode, "group '\(link.key)'", group.errorMessage))
-            }
-            return .success(DescribedGroup(group))
+        result.reading { response throws(ClientError) in
+            guard let group = response.groups.first else { throw .refused(.groupIdNotFound, "group '\(link.key)'", nil) }
+            try group.errorCode.check("group '\(link.key)'", group.errorMessage)
+            return DescribedGroup(group)
         }
     }
 
     /// Deletes an empty group with its offsets.
-    package func deleteGroup(_ link: CoordinatorClient, completion: @escaping (Result<Void, ClientError>) -> Void) {
+    package func deleteGroup(_ link: CoordinatorClient, completion: @escaping ResultHandler<Void>) {
         let request = DeleteGroupsRequest { $0.groupsNames = [link.key] }
-        let code: (DeleteGroupsResponse) -> ErrorCode = { $0.results.first?.errorCode ?? .none }
-        link.send(request, deadline: deadline, code: code) { result in
-            completion(
-                result.flatMap { response in
-                    let item = response.results.first
-                    return Self.outcome(item?.errorCode ?? .none, "group '\(link.key)'", item?.errorMessage)
-                })
+        send(request, over: link, code: \.results.first?.errorCode, completion: completion) { response throws(ClientError) in
+            if let item = response.results.first { try item.errorCode.check("group '\(link.key)'", item.errorMessage) }
         }
-    }
-}
-
-extension ListedGroup {
-    fileprivate init(_ group: ListGroupsResponse.ListedGroup, _ coordinator: NodeId) {
-        self.init(
-            id: group.groupId, type: group.groupType, protocolType: group.protocolType, state: group.groupState,
-            coordinator: coordinator)
     }
 }
 

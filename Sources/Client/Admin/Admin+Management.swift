@@ -34,7 +34,7 @@ package struct ManagementCall: Sendable {
     }
 
     /// `completion` gets the status and, after a blank, the body.
-    fileprivate func send(by admin: Admin, completion: @escaping (Result<String, ClientError>) -> Void) {
+    fileprivate func send(by admin: Admin, completion: @escaping ResultHandler<String>) {
         let resource = ConfigResource.amqp("\(method.rawValue) \(target)")
         guard method != .get else {
             return admin.describeConfigs(resource) { completion($0.map { $0.compactMap(\.value).joined() }) }
@@ -48,14 +48,13 @@ package struct ManagementCall: Sendable {
             ]
         }
         // A POST must not be done twice. So the metadata find a broker that answers, first.
-        admin.client.refreshMetadata(topics: [], deadline: admin.deadline) { [method] metadata in
-            if case .failure(let error) = metadata { return completion(.failure(error)) }
+        admin.withMetadata(orFail: completion) { [method] _ in
             admin.client.request(request, to: .any, deadline: admin.deadline, isRepeatable: method != .post) { result in
                 completion(
-                    result.flatMap { response in
+                    result.reading { response throws(ClientError) in
                         let item = response.responses.first
-                        return Admin.outcome(item?.errorCode ?? .unknownServerError, resource.title, item?.errorMessage)
-                            .map { response.responses.compactMap(\.errorMessage).joined() }
+                        try (item?.errorCode ?? .unknownServerError).check(resource.title, item?.errorMessage)
+                        return response.responses.compactMap(\.errorMessage).joined()
                     })
             }
         }

@@ -34,38 +34,25 @@ package struct PartitionOutcome: Hashable, Sendable {
 
 extension Admin {
     /// Returns all registered brokers by id, with the fenced ones.
-    package func describeNodes(completion: @escaping (Result<[NodeInfo], ClientError>) -> Void) {
+    package func describeNodes(completion: @escaping ResultHandler<[NodeInfo]>) {
         let request = DescribeClusterRequest { $0.includeFencedBrokers = true }
-        retrying(request, to: { _ in .any }, code: \.errorCode) { result in
-            completion(
-                result.flatMap { response in
-                    if let error = Self.error(response.errorCode, "cluster", response.errorMessage) {
-                        return .failure(error)
-                    }
-                    return .success(response.brokers.map(NodeInfo.init).sorted { $0.broker.id < $1.broker.id })
-                })
+        send(request, to: .any, retrying: \.errorCode, completion: completion) { response throws(ClientError) in
+            try response.errorCode.check("cluster", response.errorMessage)
+            return response.brokers.map(NodeInfo.init).sorted { $0.broker.id < $1.broker.id }
         }
     }
 
     /// Returns those of `brokers` whose log directories are all cordoned, so that they get no new replicas (KIP-1066). A broker
     /// that does not respond is left out.
-    package func cordoned(_ brokers: [NodeId], completion: @escaping (Set<NodeId>) -> Void) {
-        guard !brokers.isEmpty else { return completion([]) }
-        var (left, found) = (brokers.count, Set<NodeId>())
-        for broker in brokers {
-            describeConfigs(.broker(broker)) { result in
-                let entries = (try? result.get()) ?? []
-                if entries.contains(where: { $0.name == "cordoned.log.dirs" && $0.value == "*" }) { found.insert(broker) }
-                left -= 1
-                if left == 0 { completion(found) }
-            }
+    package func cordoned(_ brokers: [NodeId], completion: @escaping ([NodeId]) -> Void) {
+        gather(brokers, completion: completion) { broker, done in
+            describeConfigs(.broker(broker)) { result in done((try? result.get())?["cordoned.log.dirs"] == "*" ? [broker] : []) }
         }
     }
 
     /// Elects leaders of `partitions`, or of all partitions if it is nil. It is no error if a partition needs no election.
     package func electLeaders(
-        _ kind: ElectionType, _ partitions: [TopicPartition]?,
-        completion: @escaping (Result<[PartitionOutcome], ClientError>) -> Void
+        _ kind: ElectionType, _ partitions: [TopicPartition]?, completion: @escaping ResultHandler<[PartitionOutcome]>
     ) {
         let request = ElectLeadersRequest {
             $0.electionType = kind.rawValue
@@ -79,12 +66,9 @@ extension Admin {
                 }
             }
         }
-        retrying(request, to: { _ in .controller }, code: \.errorCode) { result in
-            completion(
-                result.flatMap { response in
-                    if let error = Self.error(response.errorCode, "elections", nil) { return .failure(error) }
-                    return .success(response.replicaElectionResults.flatMap(Self.outcomes))
-                })
+        send(request, to: .controller, retrying: \.errorCode, completion: completion) { response throws(ClientError) in
+            try response.errorCode.check("elections")
+            return response.replicaElectionResults.flatMap(Self.outcomes)
         }
     }
 
@@ -97,10 +81,10 @@ extension Admin {
     }
 
     /// Unregisters a broker. The broker must be stopped; otherwise it registers again.
-    package func unregister(_ broker: NodeId, completion: @escaping (Result<Void, ClientError>) -> Void) {
+    package func unregister(_ broker: NodeId, completion: @escaping ResultHandler<Void>) {
         let request = UnregisterBrokerRequest { $0.brokerId = broker.rawValue }
-        retrying(request, to: { _ in .controller }, code: \.errorCode) { result in
-            completion(result.flatMap { Self.outcome($0.errorCode, "broker \(broker)", $0.errorMessage) })
+        send(request, to: .controller, retrying: \.errorCode, completion: completion) { response throws(ClientError) in
+            try response.errorCode.check("broker \(broker)", response.errorMessage)
         }
     }
 }

@@ -51,7 +51,7 @@ extension Admin {
     /// that a broker that does not know one yet is asked again.
     package func listOffsets(
         _ specs: [(TopicPartition, OffsetSpec)], readsCommitted: Bool, waitsForUnknown: Bool = false,
-        completion: @escaping (Result<[FoundOffset], ClientError>) -> Void
+        completion: @escaping ResultHandler<[FoundOffset]>
     ) {
         let job = OffsetsJob(self, specs, readsCommitted, waitsForUnknown, completion)
         client.loop.runNext { job.start() }
@@ -59,10 +59,7 @@ extension Admin {
 
     /// Deletes the records before an offset of each partition; -1 deletes up to the high watermark. Returns the new log start
     /// offsets. The request is repeated if the leader has changed.
-    package func deleteRecords(
-        _ before: [(TopicPartition, Offset)],
-        completion: @escaping (Result<[FoundOffset], ClientError>) -> Void
-    ) {
+    package func deleteRecords(_ before: [(TopicPartition, Offset)], completion: @escaping ResultHandler<[FoundOffset]>) {
         deleteRecordsOnce(before) { result in
             guard case .success(let found) = result else { return completion(result) }
             let moved = Set(found.filter { Self.hasOtherLeader($0.error) }.map(\.partition))
@@ -81,11 +78,7 @@ extension Admin {
         return code == .notLeaderOrFollower || code == .leaderNotAvailable
     }
 
-    private func deleteRecordsOnce(
-        _ before: [(TopicPartition, Offset)],
-        completion: @escaping (Result<[FoundOffset], ClientError>) -> Void
-    ) {
-        let client = client
+    private func deleteRecordsOnce(_ before: [(TopicPartition, Offset)], completion: @escaping ResultHandler<[FoundOffset]>) {
         byLeader(before, completion: completion) { node, items, done in
             let request = DeleteRecordsRequest {
                 $0.timeoutMs = remainingMilliseconds
@@ -101,9 +94,7 @@ extension Admin {
                     }
                 }
             }
-            client.request(request, to: .leader(node, of: items.map(\.0)), deadline: deadline) { result in
-                done(result.map { Self.found(in: $0) })
-            }
+            send(request, to: .leader(node, of: items.map(\.0)), completion: done, read: Self.found)
         }
     }
 
@@ -120,14 +111,10 @@ extension Admin {
     /// Sends the items to the leaders of their partitions and collects the responses.
     func byLeader<Item>(
         _ items: [(TopicPartition, Item)],
-        completion: @escaping (Result<[FoundOffset], ClientError>) -> Void,
-        send: @escaping (NodeId, [(TopicPartition, Item)], @escaping (Result<[FoundOffset], ClientError>) -> Void) -> Void
+        completion: @escaping ResultHandler<[FoundOffset]>,
+        send: @escaping (NodeId, [(TopicPartition, Item)], @escaping ResultHandler<[FoundOffset]>) -> Void
     ) {
-        let client = client
-        client.refreshMetadata(topics: Array(Set(items.map(\.0.topic))), deadline: deadline) { result in
-            guard case .success(let metadata) = result else {
-                return completion(result.map { _ in [] })
-            }
+        withMetadata(of: items.map(\.0.topic), orFail: completion) { metadata in
             var groups: [(node: NodeId, items: [(TopicPartition, Item)])] = []
             var found: [FoundOffset] = []
             for item in items {
@@ -161,9 +148,9 @@ extension Admin {
 private final class OffsetCollector {
     private var found: [FoundOffset]
     private var missing: Int
-    private let completion: (Result<[FoundOffset], ClientError>) -> Void
+    private let completion: ResultHandler<[FoundOffset]>
 
-    init(_ found: [FoundOffset], _ count: Int, _ completion: @escaping (Result<[FoundOffset], ClientError>) -> Void) {
+    init(_ found: [FoundOffset], _ count: Int, _ completion: @escaping ResultHandler<[FoundOffset]>) {
         self.found = found
         missing = count
         self.completion = completion
@@ -191,12 +178,12 @@ private final class OffsetsJob {
     private let specs: [(TopicPartition, OffsetSpec)]
     private let readsCommitted: Bool
     private let waitsForUnknown: Bool
-    private let completion: (Result<[FoundOffset], ClientError>) -> Void
+    private let completion: ResultHandler<[FoundOffset]>
     private var found: [Int: FoundOffset] = [:]
 
     init(
         _ admin: Admin, _ specs: [(TopicPartition, OffsetSpec)], _ readsCommitted: Bool, _ waitsForUnknown: Bool,
-        _ completion: @escaping (Result<[FoundOffset], ClientError>) -> Void
+        _ completion: @escaping ResultHandler<[FoundOffset]>
     ) {
         self.admin = admin
         self.specs = specs
@@ -221,9 +208,7 @@ private final class OffsetsJob {
             case .success(let parts): handleResults(parts, byPartition)
             }
         } send: { [self] node, items, done in
-            admin.client.request(request(items), to: .leader(node, of: items.map(\.0)), deadline: admin.deadline) { result in
-                done(result.map { Self.found(in: $0) })
-            }
+            admin.send(request(items), to: .leader(node, of: items.map(\.0)), completion: done, read: Self.found)
         }
     }
 

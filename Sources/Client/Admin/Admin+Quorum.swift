@@ -52,19 +52,19 @@ package struct QuorumDescription: Hashable, Sendable {
 extension Admin {
     /// Removes a voter from the quorum (KIP-853). The node must be stopped or restarted without its controller; otherwise it may
     /// join again.
-    package func removeVoter(_ voter: QuorumDescription.Replica, completion: @escaping (Result<Void, ClientError>) -> Void) {
+    package func removeVoter(_ voter: QuorumDescription.Replica, completion: @escaping ResultHandler<Void>) {
         let request = RemoveRaftVoterRequest {
             $0.clusterId = nil
             $0.voterId = voter.node.rawValue
             $0.voterDirectoryId = voter.directory
         }
-        client.request(request, to: .any, deadline: deadline) { result in
-            completion(result.flatMap { Self.outcome($0.errorCode, "voter \(voter.node)", $0.errorMessage) })
+        send(request, to: .any, completion: completion) { response throws(ClientError) in
+            try response.errorCode.check("voter \(voter.node)", response.errorMessage)
         }
     }
 
     /// Describes the quorum. Any broker forwards the request to the leader.
-    package func describeQuorum(completion: @escaping (Result<QuorumDescription, ClientError>) -> Void) {
+    package func describeQuorum(completion: @escaping ResultHandler<QuorumDescription>) {
         let request = DescribeQuorumRequest {
             $0.topics = [
                 DescribeQuorumRequest.TopicData {
@@ -73,17 +73,11 @@ extension Admin {
                 }
             ]
         }
-        client.request(request, to: .any, deadline: deadline) { result in
-            switch result {
-            case .failure(let error): completion(.failure(error))
-            case .success(let response):
-                let data = response.topics.first?.partitions.first
-                let code = response.errorCode.isError ? response.errorCode : data?.errorCode ?? .unknownServerError
-                guard let data, !code.isError else {
-                    return completion(.failure(.refused(code, "the metadata quorum", response.errorMessage)))
-                }
-                completion(.success(QuorumDescription(data)))
-            }
+        send(request, to: .any, completion: completion) { response throws(ClientError) in
+            let data = response.topics.first?.partitions.first
+            let code = response.errorCode.isError ? response.errorCode : data?.errorCode ?? .unknownServerError
+            guard let data, !code.isError else { throw .refused(code, "the metadata quorum", response.errorMessage) }
+            return QuorumDescription(data)
         }
     }
 }

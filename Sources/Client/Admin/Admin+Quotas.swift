@@ -14,28 +14,19 @@ package struct QuotaInfo: Sendable {
 
 extension Admin {
     /// Lists all quotas.
-    package func listQuotas(completion: @escaping (Result<[QuotaInfo], ClientError>) -> Void) {
-        client.request(DescribeClientQuotasRequest(), to: .any, deadline: deadline) { result in
-            completion(
-                result.flatMap { response in
-                    if let error = Self.error(response.errorCode, "the list of quotas", response.errorMessage) {
-                        return .failure(error)
-                    }
-                    return .success(
-                        (response.entries ?? []).map { entry in
-                            QuotaInfo(
-                                names: Dictionary(entry.entity.map { ($0.entityType, $0.entityName) }) { first, _ in first },
-                                values: Dictionary(entry.values.map { ($0.key, $0.value) }) { first, _ in first })
-                        })
-                })
+    package func listQuotas(completion: @escaping ResultHandler<[QuotaInfo]>) {
+        send(DescribeClientQuotasRequest(), to: .any, completion: completion) { response throws(ClientError) in
+            try response.errorCode.check("the list of quotas", response.errorMessage)
+            return (response.entries ?? []).map { entry in
+                QuotaInfo(
+                    names: Dictionary(entry.entity.map { ($0.entityType, $0.entityName) }) { first, _ in first },
+                    values: Dictionary(entry.values.map { ($0.key, $0.value) }) { first, _ in first })
+            }
         }
     }
 
     /// Sets the limits in `values` for the entity with `names`, and removes those that are nil.
-    package func alterQuotas(
-        of names: [String: String?], _ values: [String: Double?],
-        completion: @escaping (Result<Void, ClientError>) -> Void
-    ) {
+    package func alterQuotas(of names: [String: String?], _ values: [String: Double?], completion: @escaping ResultHandler<Void>) {
         let request = AlterClientQuotasRequest {
             $0.entries = [
                 AlterClientQuotasRequest.EntryData {
@@ -55,12 +46,8 @@ extension Admin {
                 }
             ]
         }
-        client.request(request, to: .any, deadline: deadline) { result in
-            completion(
-                result.flatMap { response in
-                    let error = response.entries.compactMap { Self.error($0.errorCode, "the quota", $0.errorMessage) }.first
-                    return error.map { .failure($0) } ?? .success(())
-                })
+        send(request, to: .any, completion: completion) { response throws(ClientError) in
+            for entry in response.entries { try entry.errorCode.check("the quota", entry.errorMessage) }
         }
     }
 }

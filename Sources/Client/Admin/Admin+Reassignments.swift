@@ -36,7 +36,7 @@ package struct FolderMove: Hashable, Sendable {
 extension Admin {
     /// Starts to move a replica to another log directory of its broker (KIP-113). The error REPLICA_NOT_AVAILABLE means that the
     /// broker has no replica yet and will create it in that directory.
-    package func moveReplica(_ move: FolderMove, completion: @escaping (Result<Void, ClientError>) -> Void) {
+    package func moveReplica(_ move: FolderMove, completion: @escaping ResultHandler<Void>) {
         let request = AlterReplicaLogDirsRequest {
             $0.dirs = [
                 AlterReplicaLogDirsRequest.AlterReplicaLogDir {
@@ -50,12 +50,9 @@ extension Admin {
                 }
             ]
         }
-        client.request(request, to: .node(move.broker), deadline: deadline) { result in
-            completion(
-                result.flatMap { response in
-                    let code = response.results.first?.partitions.first?.errorCode ?? .unknownServerError
-                    return Self.outcome(code, "\(move.partition) on broker \(move.broker)", nil)
-                })
+        send(request, to: .node(move.broker), completion: completion) { response throws(ClientError) in
+            let code = response.results.first?.partitions.first?.errorCode ?? .unknownServerError
+            try code.check("\(move.partition) on broker \(move.broker)")
         }
     }
 
@@ -63,7 +60,7 @@ extension Admin {
     /// `changesFactor` allows another number of replicas.
     package func reassign(
         _ targets: [(partition: TopicPartition, replicas: [NodeId]?)], changesFactor: Bool = true,
-        completion: @escaping (Result<[PartitionOutcome], ClientError>) -> Void
+        completion: @escaping ResultHandler<[PartitionOutcome]>
     ) {
         guard !targets.isEmpty else { return completion(.success([])) }
         let replicas = Dictionary(targets.map { ($0.partition, $0.replicas) }) { _, last in last }
@@ -82,12 +79,9 @@ extension Admin {
                 }
             }
         }
-        retrying(request, to: { _ in .controller }, code: \.errorCode) { result in
-            completion(
-                result.flatMap { response in
-                    if let error = Self.error(response.errorCode, "reassignments", response.errorMessage) { return .failure(error) }
-                    return .success(response.responses.flatMap(Self.outcomes))
-                })
+        send(request, to: .controller, retrying: \.errorCode, completion: completion) { response throws(ClientError) in
+            try response.errorCode.check("reassignments", response.errorMessage)
+            return response.responses.flatMap(Self.outcomes)
         }
     }
 
@@ -99,17 +93,14 @@ extension Admin {
     }
 
     /// Returns the ongoing reassignments, by partition.
-    package func listReassignments(completion: @escaping (Result<[OngoingReassignment], ClientError>) -> Void) {
+    package func listReassignments(completion: @escaping ResultHandler<[OngoingReassignment]>) {
         let request = ListPartitionReassignmentsRequest {
             $0.timeoutMs = remainingMilliseconds
             $0.topics = nil
         }
-        retrying(request, to: { _ in .controller }, code: \.errorCode) { result in
-            completion(
-                result.flatMap { response in
-                    if let error = Self.error(response.errorCode, "reassignments", response.errorMessage) { return .failure(error) }
-                    return .success(response.topics.flatMap(Self.moves).sorted { $0.partition < $1.partition })
-                })
+        send(request, to: .controller, retrying: \.errorCode, completion: completion) { response throws(ClientError) in
+            try response.errorCode.check("reassignments", response.errorMessage)
+            return response.topics.flatMap(Self.moves).sorted { $0.partition < $1.partition }
         }
     }
 

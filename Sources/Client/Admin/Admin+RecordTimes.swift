@@ -13,62 +13,27 @@ extension Admin {
         _ offsets: [(partition: TopicPartition, offset: Offset)],
         completion: @escaping ([TopicPartition: Timestamp?]) -> Void
     ) {
-        let client = client
         guard !offsets.isEmpty else { return completion([:]) }
-        let topics = Set(offsets.map(\.partition.topic)).sorted()
-        client.refreshMetadata(topics: topics, deadline: deadline) { _ in
-            var missing = offsets.count
-            var times: [TopicPartition: Timestamp?] = [:]
-            for (partition, offset) in offsets {
-                Self.findTime(client, partition, offset, deadline: deadline) { found in
-                    if let found { times[partition] = .some(found.time) }
-                    missing -= 1
-                    if missing == 0 { completion(times) }
-                }
-            }
+        let join = { (times: [FoundTime]) in completion(Dictionary(times) { _, last in last }) }
+        client.refreshMetadata(topics: Set(offsets.map(\.partition.topic)).sorted(), deadline: deadline) { _ in
+            gather(offsets, completion: join) { place, done in findTime(place.partition, place.offset, completion: done) }
         }
     }
 
-    private struct FoundTime {
-        var time: Timestamp?
-    }
+    private typealias FoundTime = (TopicPartition, Timestamp?)
 
-    /// Fetches one batch after the other until one has records.
-    private static func findTime(
-        _ client: ClusterClient, _ partition: TopicPartition, _ offset: Offset, deadline: Instant,
-        completion: @escaping (FoundTime?) -> Void
-    ) {
-        guard let leader = client.metadata.leader(of: partition) else { return completion(nil) }
-        let request = fetch(partition, offset, client.metadata[partition.topic]?.id ?? .zero)
+    /// Fetches one batch after the other until one has records. The result is empty if the partition cannot be read.
+    private func findTime(_ partition: TopicPartition, _ offset: Offset, completion: @escaping ([FoundTime]) -> Void) {
+        guard let leader = client.metadata.leader(of: partition) else { return completion([]) }
+        let request = fetchRequest([(partition, offset)], readsCommitted: false, bytesMax: 1)
         client.request(request, to: .leader(leader, of: [partition]), deadline: deadline) { result in
             guard case .success(let response) = result, let item = response.responses.first?.partitions.first,
                 !item.errorCode.isError, let batches = item.records.slice, let batch = RecordBatch(batches)
-            else { return completion(nil) }
-            guard batch.header.isControl else { return completion(FoundTime(time: firstTime(item, batch, partition, offset))) }
+            else { return completion([]) }
+            guard batch.header.isControl else { return completion([(partition, Self.firstTime(item, batch, partition, offset))]) }
             let next = batch.header.nextOffset
-            guard next < Offset(item.highWatermark) else { return completion(FoundTime(time: nil)) }
-            findTime(client, partition, next, deadline: deadline, completion: completion)
-        }
-    }
-
-    private static func fetch(_ partition: TopicPartition, _ offset: Offset, _ id: Uuid) -> FetchRequest {
-        FetchRequest {
-            $0.maxWaitMs = 0
-            $0.minBytes = 0
-            $0.maxBytes = 1
-            $0.topics = [
-                FetchRequest.FetchTopic {
-                    $0.topic = partition.topic
-                    $0.topicId = id
-                    $0.partitions = [
-                        FetchRequest.FetchPartition {
-                            $0.partition = partition.partition
-                            $0.fetchOffset = offset.rawValue
-                            $0.partitionMaxBytes = 1
-                        }
-                    ]
-                }
-            ]
+            guard next < Offset(item.highWatermark) else { return completion([(partition, nil)]) }
+            findTime(partition, next, completion: completion)
         }
     }
 

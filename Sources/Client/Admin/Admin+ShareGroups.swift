@@ -15,24 +15,17 @@ package struct ShareOffset: Hashable, Sendable {
 
 extension Admin {
     /// Returns a share group with its members.
-    package func describeShareGroup(_ link: CoordinatorClient, completion: @escaping (Result<DescribedGroup, ClientError>) -> Void)
-    {
+    package func describeShareGroup(_ link: CoordinatorClient, completion: @escaping ResultHandler<DescribedGroup>) {
         let request = ShareGroupDescribeRequest { $0.groupIds = [link.key] }
-        let code: (ShareGroupDescribeResponse) -> ErrorCode = { $0.groups.first?.errorCode ?? .none }
-        link.send(request, deadline: deadline, code: code) { result in
-            completion(
-                result.flatMap { response in
-                    guard let group = response.groups.first, !group.errorCode.isError else {
-                        let code = response.groups.first?.errorCode ?? .groupIdNotFound
-                        return .failure(.refused(code, "group '\(link.key)'", response.groups.first?.errorMessage))
-                    }
-                    return .success(DescribedGroup(group))
-                })
+        send(request, over: link, code: \.groups.first?.errorCode, completion: completion) { response throws(ClientError) in
+            guard let group = response.groups.first else { throw .refused(.groupIdNotFound, "group '\(link.key)'", nil) }
+            try group.errorCode.check("group '\(link.key)'", group.errorMessage)
+            return DescribedGroup(group)
         }
     }
 
     /// Returns how far a share group has come, in all partitions that it reads.
-    package func shareOffsets(_ link: CoordinatorClient, completion: @escaping (Result<[ShareOffset], ClientError>) -> Void) {
+    package func shareOffsets(_ link: CoordinatorClient, completion: @escaping ResultHandler<[ShareOffset]>) {
         let request = DescribeShareGroupOffsetsRequest {
             $0.groups = [
                 DescribeShareGroupOffsetsRequest.DescribeShareGroupOffsetsRequestGroup {
@@ -41,37 +34,26 @@ extension Admin {
                 }
             ]
         }
-        let code: (DescribeShareGroupOffsetsResponse) -> ErrorCode = { $0.groups.first?.errorCode ?? .none }
-        link.send(request, deadline: deadline, code: code) { result in
-            completion(
-                result.flatMap { response in
-                    guard let group = response.groups.first else { return .success([]) }
-                    if let error = Self.error(group.errorCode, "group '\(link.key)'", group.errorMessage) {
-                        return .failure(error)
-                    }
-                    var rows: [ShareOffset] = []
-                    for topic in group.topics {
-                        for found in topic.partitions {
-                            let partition = TopicPartition(topic.topicName, found.partitionIndex)
-                            // Without the leader of the partition only its end is unknown.
-                            if found.startOffset < 0,
-                                let error = Self.error(found.errorCode, "the share state of \(partition)", found.errorMessage)
-                            {
-                                return .failure(error)
-                            }
-                            let lag = found.errorCode.isError || found.lag < 0 ? nil : found.lag
-                            rows.append(ShareOffset(partition: partition, start: Offset(found.startOffset), lag: lag))
-                        }
-                    }
-                    return .success(rows.sorted { $0.partition < $1.partition })
-                })
+        send(request, over: link, code: \.groups.first?.errorCode, completion: completion) { response throws(ClientError) in
+            guard let group = response.groups.first else { return [] }
+            try group.errorCode.check("group '\(link.key)'", group.errorMessage)
+            var rows: [ShareOffset] = []
+            for topic in group.topics {
+                for found in topic.partitions {
+                    let partition = TopicPartition(topic.topicName, found.partitionIndex)
+                    // Without the leader of the partition only its end is unknown.
+                    if found.startOffset < 0 { try found.errorCode.check("the share state of \(partition)", found.errorMessage) }
+                    let lag = found.errorCode.isError || found.lag < 0 ? nil : found.lag
+                    rows.append(ShareOffset(partition: partition, start: Offset(found.startOffset), lag: lag))
+                }
+            }
+            return rows.sorted { $0.partition < $1.partition }
         }
     }
 
     /// Sets the offsets where a share group without members continues. It gets all records from there on, also finished ones.
     package func alterShareOffsets(
-        _ link: CoordinatorClient, _ offsets: [(TopicPartition, Offset)],
-        completion: @escaping (Result<[OffsetOutcome], ClientError>) -> Void
+        _ link: CoordinatorClient, _ offsets: [(TopicPartition, Offset)], completion: @escaping ResultHandler<[OffsetOutcome]>
     ) {
         let request = AlterShareGroupOffsetsRequest {
             $0.groupId = link.key
@@ -87,46 +69,27 @@ extension Admin {
                 }
             }
         }
-        link.send(request, deadline: deadline, code: \.errorCode) { result in
-            completion(
-                result.flatMap { response in
-                    if let error = Self.error(response.errorCode, "group '\(link.key)'", response.errorMessage) {
-                        return .failure(error)
-                    }
-                    return .success(
-                        response.responses.flatMap { topic in
-                            topic.partitions.map {
-                                OffsetOutcome(partition: TopicPartition(topic.topicName, $0.partitionIndex), code: $0.errorCode)
-                            }
-                        })
-                })
+        send(request, over: link, code: \.errorCode, completion: completion) { response throws(ClientError) in
+            try response.errorCode.check("group '\(link.key)'", response.errorMessage)
+            return response.responses.flatMap { topic in
+                topic.partitions.map {
+                    OffsetOutcome(partition: TopicPartition(topic.topicName, $0.partitionIndex), code: $0.errorCode)
+                }
+            }
         }
     }
 
     /// Deletes the offsets of topics from a share group without members.
-    package func deleteShareOffsets(
-        _ link: CoordinatorClient, topics: [String],
-        completion: @escaping (Result<[Outcome], ClientError>) -> Void
-    ) {
+    package func deleteShareOffsets(_ link: CoordinatorClient, topics: [String], completion: @escaping ResultHandler<[Outcome]>) {
         let request = DeleteShareGroupOffsetsRequest {
             $0.groupId = link.key
             $0.topics = topics.map { name in
                 DeleteShareGroupOffsetsRequest.DeleteShareGroupOffsetsRequestTopic { $0.topicName = name }
             }
         }
-        link.send(request, deadline: deadline, code: \.errorCode) { result in
-            completion(
-                result.flatMap { response in
-                    if let error = Self.error(response.errorCode, "group '\(link.key)'", response.errorMessage) {
-                        return .failure(error)
-                    }
-                    return .success(
-                        response.responses.map { topic in
-                            Outcome(
-                                name: topic.topicName,
-                                error: Self.error(topic.errorCode, "topic '\(topic.topicName)'", topic.errorMessage))
-                        })
-                })
+        send(request, over: link, code: \.errorCode, completion: completion) { response throws(ClientError) in
+            try response.errorCode.check("group '\(link.key)'", response.errorMessage)
+            return response.responses.map { Outcome(topic: $0.topicName, $0.errorCode, $0.errorMessage) }
         }
     }
 }

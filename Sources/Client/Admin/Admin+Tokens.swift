@@ -20,8 +20,7 @@ package struct DelegationTokenInfo: Sendable {
 extension Admin {
     /// Makes a token; without an `owner` for the user of this client.
     package func createToken(
-        owner: Principal?, renewers: [Principal], lifeMax: Duration?,
-        completion: @escaping (Result<DelegationTokenInfo, ClientError>) -> Void
+        owner: Principal?, renewers: [Principal], lifeMax: Duration?, completion: @escaping ResultHandler<DelegationTokenInfo>
     ) {
         let request = CreateDelegationTokenRequest {
             $0.ownerPrincipalType = owner?.type
@@ -34,68 +33,52 @@ extension Admin {
             }
             $0.maxLifetimeMs = lifeMax?.wholeMilliseconds ?? -1
         }
-        client.request(request, to: .any, deadline: deadline) { result in
-            completion(
-                result.flatMap { response in
-                    if let error = Self.error(response.errorCode, "the new token", nil) { return .failure(error) }
-                    return .success(
-                        DelegationTokenInfo(
-                            id: response.tokenId, secret: response.hmac.array,
-                            owner: Principal(type: response.principalType, name: response.principalName), renewers: renewers,
-                            expiresAt: Timestamp(milliseconds: response.expiryTimestampMs),
-                            endsAt: Timestamp(milliseconds: response.maxTimestampMs)))
-                })
+        send(request, to: .any, completion: completion) { response throws(ClientError) in
+            try response.errorCode.check("the new token")
+            return DelegationTokenInfo(
+                id: response.tokenId, secret: response.hmac.array,
+                owner: Principal(type: response.principalType, name: response.principalName), renewers: renewers,
+                expiresAt: Timestamp(milliseconds: response.expiryTimestampMs),
+                endsAt: Timestamp(milliseconds: response.maxTimestampMs))
         }
     }
 
     /// Lists the tokens that the user of this client may see.
-    package func listTokens(completion: @escaping (Result<[DelegationTokenInfo], ClientError>) -> Void) {
-        client.request(DescribeDelegationTokenRequest { $0.owners = nil }, to: .any, deadline: deadline) { result in
-            completion(
-                result.flatMap { response in
-                    if let error = Self.error(response.errorCode, "the list of tokens", nil) { return .failure(error) }
-                    return .success(
-                        response.tokens.map { token in
-                            DelegationTokenInfo(
-                                id: token.tokenId, secret: token.hmac.array,
-                                owner: Principal(type: token.principalType, name: token.principalName),
-                                renewers: token.renewers.map { Principal(type: $0.principalType, name: $0.principalName) },
-                                expiresAt: Timestamp(milliseconds: token.expiryTimestamp),
-                                endsAt: Timestamp(milliseconds: token.maxTimestamp))
-                        })
-                })
+    package func listTokens(completion: @escaping ResultHandler<[DelegationTokenInfo]>) {
+        send(DescribeDelegationTokenRequest { $0.owners = nil }, to: .any, completion: completion) { response throws(ClientError) in
+            try response.errorCode.check("the list of tokens")
+            return response.tokens.map { token in
+                DelegationTokenInfo(
+                    id: token.tokenId, secret: token.hmac.array,
+                    owner: Principal(type: token.principalType, name: token.principalName),
+                    renewers: token.renewers.map { Principal(type: $0.principalType, name: $0.principalName) },
+                    expiresAt: Timestamp(milliseconds: token.expiryTimestamp),
+                    endsAt: Timestamp(milliseconds: token.maxTimestamp))
+            }
         }
     }
 
     /// Renews the token with this secret for `period`; nil for the broker's default. Returns the new expiry time.
-    package func renewToken(
-        _ secret: [UInt8], for period: Duration?,
-        completion: @escaping (Result<Timestamp, ClientError>) -> Void
-    ) {
+    package func renewToken(_ secret: [UInt8], for period: Duration?, completion: @escaping ResultHandler<Timestamp>) {
         let request = RenewDelegationTokenRequest {
             $0.hmac = ByteSlice(secret)
             $0.renewPeriodMs = period?.wholeMilliseconds ?? -1
         }
-        client.request(request, to: .any, deadline: deadline) { result in
-            completion(result.flatMap { Self.end($0.errorCode, $0.expiryTimestampMs) })
+        send(request, to: .any, completion: completion) { response throws(ClientError) in
+            try response.errorCode.check("the token")
+            return Timestamp(milliseconds: response.expiryTimestampMs)
         }
     }
 
     /// Lets the token with this secret expire after `period`; nil for now. Returns the new expiry time.
-    package func expireToken(
-        _ secret: [UInt8], after period: Duration?,
-        completion: @escaping (Result<Timestamp, ClientError>) -> Void
-    ) {
+    package func expireToken(_ secret: [UInt8], after period: Duration?, completion: @escaping ResultHandler<Timestamp>) {
         let request = ExpireDelegationTokenRequest {
             $0.hmac = ByteSlice(secret)
             $0.expiryTimePeriodMs = period?.wholeMilliseconds ?? -1
         }
-        client.request(request, to: .any, deadline: deadline) { result in
-            completion(result.flatMap { Self.end($0.errorCode, $0.expiryTimestampMs) })
+        send(request, to: .any, completion: completion) { response throws(ClientError) in
+            try response.errorCode.check("the token")
+            return Timestamp(milliseconds: response.expiryTimestampMs)
         }
-    }
-
-    private static func end(_ code: ErrorCode, _ milliseconds: Int64) -> Result<Timestamp, ClientError> {
-        error(code, "the token", nil).map { .failure($0) } ?? .success(Timestamp(milliseconds: milliseconds))
     }
 }

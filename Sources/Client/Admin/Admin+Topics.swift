@@ -21,24 +21,15 @@ package struct NewTopic: Sendable {
 
 extension Admin {
     /// Creates topics. The outcomes contain the error of each topic that was not created.
-    package func createTopics(
-        _ topics: [NewTopic], validateOnly: Bool = false,
-        completion: @escaping (Result<[Outcome], ClientError>) -> Void
-    ) {
+    package func createTopics(_ topics: [NewTopic], validateOnly: Bool = false, completion: @escaping ResultHandler<[Outcome]>) {
         let request = CreateTopicsRequest {
             $0.timeoutMs = remainingMilliseconds
             $0.validateOnly = validateOnly
             $0.topics = topics.map(Self.creatable)
         }
-        retrying(request, to: { _ in .controller }) { response in
-            Self.retriable(response.topics.map(\.errorCode))
-        } completion: { result in
-            completion(
-                result.map { response in
-                    response.topics.map { topic in
-                        Outcome(name: topic.name, error: Self.error(topic.errorCode, "topic '\(topic.name)'", topic.errorMessage))
-                    }
-                })
+        let code = { (response: CreateTopicsResponse) in Self.retriable(response.topics.map(\.errorCode)) }
+        send(request, to: .controller, retrying: code, completion: completion) { response in
+            response.topics.map { Outcome(topic: $0.name, $0.errorCode, $0.errorMessage) }
         }
     }
 
@@ -63,29 +54,23 @@ extension Admin {
     }
 
     /// Deletes topics by name.
-    package func deleteTopics(_ names: [String], completion: @escaping (Result<[Outcome], ClientError>) -> Void) {
+    package func deleteTopics(_ names: [String], completion: @escaping ResultHandler<[Outcome]>) {
         let request = DeleteTopicsRequest {
             $0.topicNames = names
             $0.topics = names.map { name in DeleteTopicsRequest.DeleteTopicState { $0.name = name } }
             $0.timeoutMs = remainingMilliseconds
         }
-        retrying(request, to: { _ in .controller }) { response in
+        let code = { (response: DeleteTopicsResponse) in
             Self.retriable(response.responses.map(\.errorCode), but: .unknownTopicOrPartition)
-        } completion: { result in
-            completion(
-                result.map { response in
-                    response.responses.map { topic in
-                        let name = topic.name ?? topic.topicId.description
-                        return Outcome(name: name, error: Self.error(topic.errorCode, "topic '\(name)'", topic.errorMessage))
-                    }
-                })
+        }
+        send(request, to: .controller, retrying: code, completion: completion) { response in
+            response.responses.map { Outcome(topic: $0.name ?? $0.topicId.description, $0.errorCode, $0.errorMessage) }
         }
     }
 
     /// Increases the number of partitions of a topic to `count`.
     package func createPartitions(
-        of topic: String, count: Int32, validateOnly: Bool = false,
-        completion: @escaping (Result<Outcome, ClientError>) -> Void
+        of topic: String, count: Int32, validateOnly: Bool = false, completion: @escaping ResultHandler<Outcome>
     ) {
         let request = CreatePartitionsRequest {
             $0.timeoutMs = remainingMilliseconds
@@ -98,28 +83,23 @@ extension Admin {
                 }
             ]
         }
-        retrying(request, to: { _ in .controller }) { response in
+        let code = { (response: CreatePartitionsResponse) in
             Self.retriable(response.results.map(\.errorCode), but: .unknownTopicOrPartition)
-        } completion: { result in
-            completion(
-                result.map { response in
-                    let item = response.results.first
-                    return Outcome(
-                        name: topic,
-                        error: Self.error(item?.errorCode ?? .unknownServerError, "topic '\(topic)'", item?.errorMessage))
-                })
+        }
+        send(request, to: .controller, retrying: code, completion: completion) { response in
+            Outcome(topic: topic, response.results.first?.errorCode ?? .unknownServerError, response.results.first?.errorMessage)
         }
     }
 
     /// Returns all topics with their partitions, sorted by name.
-    package func listTopics(completion: @escaping (Result<[TopicInfo], ClientError>) -> Void) {
+    package func listTopics(completion: @escaping ResultHandler<[TopicInfo]>) {
         client.refreshMetadata(topics: nil, deadline: deadline) { result in
             completion(result.map { metadata in metadata.topicNames.compactMap { metadata[$0] } })
         }
     }
 
     /// Returns topics in the order of `names`. A topic that does not exist has an `error`.
-    package func describeTopics(_ names: [String], completion: @escaping (Result<[TopicInfo], ClientError>) -> Void) {
+    package func describeTopics(_ names: [String], completion: @escaping ResultHandler<[TopicInfo]>) {
         let client = client
         client.refreshMetadata(topics: names, deadline: deadline) { result in
             // Some brokers learn of a topic or its deletion later than others.

@@ -38,130 +38,96 @@ extension Admin {
     /// Returns the transactional ids of the whole cluster, sorted. An empty list of states stands for all. `age` leaves out
     /// transactions that are open for less time.
     package func listTransactions(
-        states: [String] = [], age: Duration? = nil,
-        completion: @escaping (Result<[ListedTransactionalId], ClientError>) -> Void
+        states: [String] = [], age: Duration? = nil, completion: @escaping ResultHandler<[ListedTransactionalId]>
     ) {
         let request = ListTransactionsRequest {
             $0.stateFilters = states
             $0.durationFilter = age?.wholeMilliseconds ?? -1
         }
-        onAllBrokers(request, code: \.errorCode) { result in
-            completion(
-                result.map { responses in
-                    responses.flatMap { node, response in
-                        response.transactionStates.map {
-                            ListedTransactionalId(
-                                transactionalId: $0.transactionalId, producerId: $0.producerId, state: $0.transactionState,
-                                coordinator: node)
-                        }
-                    }.sorted { $0.transactionalId < $1.transactionalId }
-                })
+        onAllBrokers(request, code: \.errorCode, completion: sorting(by: \.transactionalId, completion)) { response, node in
+            response.transactionStates.map {
+                ListedTransactionalId(
+                    transactionalId: $0.transactionalId, producerId: $0.producerId, state: $0.transactionState, coordinator: node)
+            }
         }
     }
 
     /// Describes the transactional id that `link` leads to.
-    package func describeTransaction(
-        _ link: CoordinatorClient, completion: @escaping (Result<DescribedTransaction, ClientError>) -> Void
-    ) {
+    package func describeTransaction(_ link: CoordinatorClient, completion: @escaping ResultHandler<DescribedTransaction>) {
         let request = DescribeTransactionsRequest { $0.transactionalIds = [link.key] }
-        let code = { (response: DescribeTransactionsResponse) in response.transactionStates.first?.errorCode ?? .none }
-        link.send(request, deadline: deadline, code: code) { result in
-            completion(
-                result.flatMap { response in
-                    guard let state = response.transactionStates.first, !state.errorCode.isError else {
-                        return .failure(
-                            .refused(
-                                response.transactionStates.first?.errorCode ?? .unknownServerError,
-                                "transactional id '\(link.key)'", nil))
-                    }
-                    return .success(
-                        DescribedTransaction(
-                            transactionalId: state.transactionalId, producerId: state.producerId, epoch: state.producerEpoch,
-                            state: state.transactionState, timeout: .milliseconds(Int64(state.transactionTimeoutMs)),
-                            start: state.transactionStartTimeMs < 0 ? nil : Timestamp(milliseconds: state.transactionStartTimeMs),
-                            partitions: state.topics.flatMap { topic in topic.partitions.map { TopicPartition(topic.topic, $0) } }
-                                .sorted()))
-                })
+        send(request, over: link, code: \.transactionStates.first?.errorCode, completion: completion) {
+            response throws(ClientError) in
+            let subject = "transactional id '\(link.key)'"
+            guard let state = response.transactionStates.first else { throw .refused(.unknownServerError, subject, nil) }
+            try state.errorCode.check(subject)
+            return DescribedTransaction(
+                transactionalId: state.transactionalId, producerId: state.producerId, epoch: state.producerEpoch,
+                state: state.transactionState, timeout: .milliseconds(Int64(state.transactionTimeoutMs)),
+                start: state.transactionStartTimeMs < 0 ? nil : Timestamp(milliseconds: state.transactionStartTimeMs),
+                partitions: state.topics.flatMap { topic in topic.partitions.map { TopicPartition(topic.topic, $0) } }.sorted())
         }
     }
 
     /// Aborts the open transaction of the id that `link` leads to, by a new producer that takes its place.
-    package func fenceProducer(_ link: CoordinatorClient, completion: @escaping (Result<Void, ClientError>) -> Void) {
+    package func fenceProducer(_ link: CoordinatorClient, completion: @escaping ResultHandler<Void>) {
         let request = InitProducerIdRequest {
             $0.transactionalId = link.key
             $0.transactionTimeoutMs = 1
         }
-        link.send(request, deadline: deadline, code: \.errorCode) { result in
-            completion(
-                result.flatMap { response in
-                    // The coordinator has begun to abort the transaction.
-                    if response.errorCode == .concurrentTransactions { return .success(()) }
-                    return Self.outcome(response.errorCode, "transactional id '\(link.key)'", nil)
-                })
+        send(request, over: link, code: \.errorCode, completion: completion) { response throws(ClientError) in
+            // The coordinator has begun to abort the transaction.
+            if response.errorCode == .concurrentTransactions { return }
+            try response.errorCode.check("transactional id '\(link.key)'")
         }
     }
 
     // MARK: In partitions
 
     /// Returns the transactions that are open in partitions, by their leaders.
-    package func openTransactions(
-        in partitions: [TopicPartition],
-        completion: @escaping (Result<[OpenTransaction], ClientError>) -> Void
-    ) {
+    package func openTransactions(in partitions: [TopicPartition], completion: @escaping ResultHandler<[OpenTransaction]>) {
         followingLeaders(of: Set(partitions.map(\.topic)).sorted(), completion: completion) { done in
             describeProducers(in: partitions, completion: done)
         }
     }
 
-    private func describeProducers(
-        in partitions: [TopicPartition],
-        completion: @escaping (Result<[OpenTransaction], ClientError>) -> Void
-    ) {
+    private func describeProducers(in partitions: [TopicPartition], completion: @escaping ResultHandler<[OpenTransaction]>) {
         let leaders = Dictionary(grouping: partitions) { client.metadata.leader(of: $0) ?? .none }
         if let offline = leaders[.none]?.first {
             return client.loop.runNext { completion(.failure(.refused(.leaderNotAvailable, "\(offline)", nil))) }
         }
-        var missing = leaders.count
-        var found: [OpenTransaction] = []
-        var failure: ClientError?
-        if missing == 0 { return client.loop.runNext { completion(.success([])) } }
-        for (leader, partitions) in leaders {
+        guard !leaders.isEmpty else { return client.loop.runNext { completion(.success([])) } }
+        gatherAll(leaders, completion: sorting(by: \.partition, completion)) { led, done in
             let request = DescribeProducersRequest {
-                $0.topics = byTopic(partitions).map { topic in
+                $0.topics = byTopic(led.value).map { topic in
                     DescribeProducersRequest.TopicRequest {
                         $0.name = topic.topic
                         $0.partitionIndexes = topic.numbers
                     }
                 }
             }
-            client.request(request, to: .leader(leader, of: partitions), deadline: deadline) { result in
-                switch result {
-                case .failure(let error): failure = failure ?? error
-                case .success(let response):
-                    for topic in response.topics {
-                        for partition in topic.partitions {
-                            let name = TopicPartition(topic.name, partition.partitionIndex)
-                            failure = failure ?? Self.error(partition.errorCode, "\(name)", partition.errorMessage)
-                            found += partition.activeProducers.compactMap { OpenTransaction(name, $0) }
-                        }
+            send(request, to: .leader(led.key, of: led.value), completion: done) { response throws(ClientError) in
+                var found: [OpenTransaction] = []
+                for topic in response.topics {
+                    for partition in topic.partitions {
+                        let name = TopicPartition(topic.name, partition.partitionIndex)
+                        try partition.errorCode.check("\(name)", partition.errorMessage)
+                        found += partition.activeProducers.compactMap { OpenTransaction(name, $0) }
                     }
                 }
-                missing -= 1
-                guard missing == 0 else { return }
-                completion(failure.map { .failure($0) } ?? .success(found.sorted { $0.partition < $1.partition }))
+                return found
             }
         }
     }
 
     /// Writes the marker that aborts a transaction in one partition. The other partitions keep theirs.
-    package func abort(_ transaction: OpenTransaction, completion: @escaping (Result<Void, ClientError>) -> Void) {
+    package func abort(_ transaction: OpenTransaction, completion: @escaping ResultHandler<Void>) {
         let partition = transaction.partition
         followingLeaders(of: [partition.topic], completion: completion) { done in
             writeAbort(transaction, completion: done)
         }
     }
 
-    private func writeAbort(_ transaction: OpenTransaction, completion: @escaping (Result<Void, ClientError>) -> Void) {
+    private func writeAbort(_ transaction: OpenTransaction, completion: @escaping ResultHandler<Void>) {
         let partition = transaction.partition
         let request = WriteTxnMarkersRequest {
             $0.markers = [
@@ -182,12 +148,9 @@ extension Admin {
         guard let leader = client.metadata.leader(of: partition) else {
             return client.loop.runNext { completion(.failure(.refused(.leaderNotAvailable, "\(partition)", nil))) }
         }
-        client.request(request, to: .leader(leader, of: [partition]), deadline: deadline) { result in
-            completion(
-                result.flatMap { response in
-                    let code = response.markers.first?.topics.first?.partitions.first?.errorCode ?? .unknownServerError
-                    return Self.outcome(code, "\(partition)", nil)
-                })
+        send(request, to: .leader(leader, of: [partition]), completion: completion) { response throws(ClientError) in
+            let code = response.markers.first?.topics.first?.partitions.first?.errorCode ?? .unknownServerError
+            try code.check("\(partition)")
         }
     }
 }

@@ -29,28 +29,18 @@ package struct NewPassword: Sendable {
 
 extension Admin {
     /// Lists all users, with an entry for each mechanism.
-    package func listUsers(completion: @escaping (Result<[UserInfo], ClientError>) -> Void) {
-        client.request(DescribeUserScramCredentialsRequest { $0.users = nil }, to: .any, deadline: deadline) { result in
-            completion(
-                result.flatMap { response in
-                    if let error = Self.error(response.errorCode, "the list of users", response.errorMessage) {
-                        return .failure(error)
-                    }
-                    return .success(
-                        response.results.flatMap { user in
-                            user.credentialInfos.map {
-                                UserInfo(name: user.user, mechanism: $0.mechanism, iterations: $0.iterations)
-                            }
-                        })
-                })
+    package func listUsers(completion: @escaping ResultHandler<[UserInfo]>) {
+        send(DescribeUserScramCredentialsRequest { $0.users = nil }, to: .any, completion: completion) {
+            response throws(ClientError) in
+            try response.errorCode.check("the list of users", response.errorMessage)
+            return response.results.flatMap { user in
+                user.credentialInfos.map { UserInfo(name: user.user, mechanism: $0.mechanism, iterations: $0.iterations) }
+            }
         }
     }
 
     /// Sets the password of `user` for each mechanism in `passwords`, and removes it for those in `removed`.
-    package func alterUser(
-        _ user: String, passwords: [NewPassword], removed: [Int8],
-        completion: @escaping (Result<Void, ClientError>) -> Void
-    ) {
+    package func alterUser(_ user: String, passwords: [NewPassword], removed: [Int8], completion: @escaping ResultHandler<Void>) {
         let request = AlterUserScramCredentialsRequest {
             $0.deletions = removed.map { mechanism in
                 AlterUserScramCredentialsRequest.ScramCredentialDeletion {
@@ -68,12 +58,8 @@ extension Admin {
                 }
             }
         }
-        client.request(request, to: .any, deadline: deadline) { result in
-            completion(
-                result.flatMap { response in
-                    let error = response.results.compactMap { Self.error($0.errorCode, "user \(user)", $0.errorMessage) }.first
-                    return error.map { .failure($0) } ?? .success(())
-                })
+        send(request, to: .any, completion: completion) { response throws(ClientError) in
+            for result in response.results { try result.errorCode.check("user \(user)", result.errorMessage) }
         }
     }
 }

@@ -18,10 +18,14 @@ package struct Admin {
 
     package init(_ client: ClusterClient, timeout: Duration) { self.init(client, deadline: client.loop.now + timeout) }
 
-    /// The result for one named item.
+    /// The result for one topic.
     package struct Outcome: Hashable, Sendable {
         package var name: String
         package var error: ClientError?
+
+        init(topic: String, _ code: ErrorCode, _ message: String?) {
+            (name, error) = (topic, Admin.error(code, "topic '\(topic)'", message))
+        }
     }
 
     /// The `timeoutMs` of a request.
@@ -35,30 +39,51 @@ package struct Admin {
         codes.allSatisfy { $0.isRetriable && $0 != final } ? codes.first : nil
     }
 
-    /// Sends a request, and repeats it until the deadline while `code` returns a retriable error. If the throttle time of a quota
-    /// ends after the deadline, `completion` gets the response with the error.
-    func retrying<Request: RequestMessage>(
-        _ request: Request, to destination: @escaping (ClusterClient) -> Destination,
-        code codeOf: @escaping (Request.Response) -> ErrorCode?,
-        completion: @escaping (Result<Request.Response, ClientError>) -> Void
+    /// Sends a request, and passes what `read` makes of the response to `completion`. The request is repeated until the deadline while
+    /// `code` returns a retriable error. If the throttle time of a quota ends after the deadline, `read` gets the response with the error.
+    func send<Request: RequestMessage, Value>(
+        _ request: Request, to destination: Destination, retrying code: @escaping (Request.Response) -> ErrorCode? = { _ in nil },
+        completion: @escaping ResultHandler<Value>, read: @escaping (Request.Response) throws(ClientError) -> Value
     ) {
-        let client = client
-        client.request(request, to: destination(client), deadline: deadline) { result in
-            guard case .success(let response) = result, codeOf(response)?.isRetriable ?? false else { return completion(result) }
+        client.request(request, to: destination, deadline: deadline) { result in
+            guard case .success(let response) = result, code(response)?.isRetriable ?? false else {
+                return completion(result.reading(read))
+            }
             let next = client.loop.now + max(.milliseconds(100), .milliseconds(Int64(response.throttleTimeMs)))
-            guard next + .milliseconds(100) < deadline else { return completion(result) }
+            guard next + .milliseconds(100) < deadline else { return completion(result.reading(read)) }
             _ = client.loop.schedule(at: next) {
                 client.refreshMetadata(topics: [], deadline: deadline) { _ in
-                    retrying(request, to: destination, code: codeOf, completion: completion)
+                    send(request, to: destination, retrying: code, completion: completion, read: read)
                 }
+            }
+        }
+    }
+
+    /// Sends a request to a coordinator, and passes what `read` makes of the response to `completion`. `code` returns the error of the
+    /// whole response, which says whether the coordinator has moved.
+    func send<Request: RequestMessage, Value>(
+        _ request: Request, over link: CoordinatorClient, code: @escaping (Request.Response) -> ErrorCode?,
+        completion: @escaping ResultHandler<Value>, read: @escaping (Request.Response) throws(ClientError) -> Value
+    ) {
+        link.send(request, deadline: deadline, code: { code($0) ?? .none }) { completion($0.reading(read)) }
+    }
+
+    /// Calls `body` with new metadata of the brokers and `topics`. If there are none, `completion` gets the error.
+    func withMetadata<Value>(
+        of topics: [String] = [], orFail completion: @escaping ResultHandler<Value>, _ body: @escaping (ClusterMetadata) -> Void
+    ) {
+        client.refreshMetadata(topics: topics, deadline: deadline) { result in
+            switch result {
+            case .success(let metadata): body(metadata)
+            case .failure(let error): completion(.failure(error))
             }
         }
     }
 
     /// Makes an operation again, with new metadata of `topics`, while it fails since a partition has another leader.
     func followingLeaders<Value>(
-        of topics: [String], completion: @escaping (Result<Value, ClientError>) -> Void,
-        _ operation: @escaping (@escaping (Result<Value, ClientError>) -> Void) -> Void
+        of topics: [String], completion: @escaping ResultHandler<Value>,
+        _ operation: @escaping (@escaping ResultHandler<Value>) -> Void
     ) {
         let client = client
         operation { result in
@@ -73,28 +98,16 @@ package struct Admin {
         }
     }
 
-    /// Sends a request to all brokers, and returns their responses. Fails with the first error of a broker.
-    func onAllBrokers<Request: RequestMessage>(
-        _ request: Request, code: KeyPath<Request.Response, ErrorCode>,
-        completion: @escaping (Result<[(NodeId, Request.Response)], ClientError>) -> Void
+    /// Sends a request to all brokers, and joins what `read` finds in their responses. Fails with the first error of a broker.
+    func onAllBrokers<Request: RequestMessage, Item>(
+        _ request: Request, code: KeyPath<Request.Response, ErrorCode>, completion: @escaping ResultHandler<[Item]>,
+        read: @escaping (Request.Response, NodeId) -> [Item]
     ) {
-        client.refreshMetadata(topics: [], deadline: deadline) { result in
-            guard case .success(let metadata) = result else { return completion(result.map { _ in [] }) }
-            var missing = metadata.brokers.count
-            var found: [(NodeId, Request.Response)] = []
-            var failure: ClientError?
-            if missing == 0 { return completion(.success([])) }
-            for broker in metadata.brokers {
-                retrying(request, to: { _ in .node(broker.id) }, code: { $0[keyPath: code] }) { result in
-                    switch result {
-                    case .failure(let error): failure = failure ?? error
-                    case .success(let response) where response[keyPath: code].isError:
-                        failure = failure ?? .refused(response[keyPath: code], "broker \(broker.id)", nil)
-                    case .success(let response): found.append((broker.id, response))
-                    }
-                    missing -= 1
-                    guard missing == 0 else { return }
-                    completion(failure.map { .failure($0) } ?? .success(found))
+        withMetadata(orFail: completion) { metadata in
+            gatherAll(metadata.brokers.map(\.id), completion: completion) { node, done in
+                send(request, to: .node(node), retrying: { $0[keyPath: code] }, completion: done) { response throws(ClientError) in
+                    try response[keyPath: code].check("broker \(node)")
+                    return read(response, node)
                 }
             }
         }
@@ -104,9 +117,11 @@ package struct Admin {
     static func error(_ code: ErrorCode, _ what: String, _ message: String?) -> ClientError? {
         code.isError ? .refused(code, what, message) : nil
     }
+}
 
-    /// Returns the result of an operation whose response has only an error code.
-    static func outcome(_ code: ErrorCode, _ what: String, _ message: String?) -> Result<Void, ClientError> {
-        error(code, what, message).map { .failure($0) } ?? .success(())
+extension Result where Failure == ClientError {
+    /// Returns what `read` makes of the value, or the error that it throws.
+    func reading<Value>(_ read: (Success) throws(ClientError) -> Value) -> Result<Value, ClientError> {
+        Result<Value, ClientError> { () throws(ClientError) in try read(get()) }
     }
 }

@@ -6,13 +6,13 @@ import WireProtocol
 
 extension Admin {
     /// Waits until `group` has a coordinator. The error at the deadline contains the reason, if it is known.
-    package func findCoordinator(of group: String, completion: @escaping (Result<Void, ClientError>) -> Void) {
+    package func findCoordinator(of group: String, completion: @escaping ResultHandler<Void>) {
         let request = FindCoordinatorRequest {
             $0.key = group
             $0.coordinatorKeys = [group]
         }
         let code = { (response: FindCoordinatorResponse) in response.coordinators.first?.errorCode ?? response.errorCode }
-        retrying(request, to: { _ in .any }, code: code) { result in
+        let handle = { (result: Result<FindCoordinatorResponse, ClientError>) in
             switch result {
             case .failure(let error): completion(.failure(error))
             case .success(let response) where !code(response).isError: completion(.success(()))
@@ -25,6 +25,7 @@ extension Admin {
                 missingBrokers { reason in completion(.failure(.refused(code(response), name, reason ?? message))) }
             }
         }
+        send(request, to: .any, retrying: code, completion: handle) { $0 }
     }
 
     /// Returns the reason if the cluster has fewer brokers than the offsets topic needs replicas.
@@ -33,11 +34,10 @@ extension Admin {
         let count = client.metadata.brokers.count
         Admin(client, timeout: .seconds(2)).describeConfigs(.broker(broker.id)) { result in
             let key = "offsets.topic.replication.factor"
-            let value = ((try? result.get()) ?? []).first { $0.name == key }?.value
-            guard let value, let factor = Int(value), factor > count else { return completion(nil) }
+            guard let value = (try? result.get())?[key], let factor = Int(value), factor > count else { return completion(nil) }
             completion(
                 "the topic __consumer_offsets cannot be created, since \(key)=\(factor) and the cluster has "
-                    + (count == 1 ? "1 broker" : "\(count) brokers"))
+                    + counted(count, "broker"))
         }
     }
 }

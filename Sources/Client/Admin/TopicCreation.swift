@@ -7,22 +7,18 @@ import WireProtocol
 extension Admin {
     /// Lets the broker create `topic` if it allows that, and returns the topic when it exists. Fails with the error of an unknown
     /// topic if the broker does not allow it.
-    package func createAutomatically(_ topic: String, completion: @escaping (Result<TopicInfo, ClientError>) -> Void) {
+    package func createAutomatically(_ topic: String, completion: @escaping ResultHandler<TopicInfo>) {
         let unknown = ClientError.refused(.unknownTopicOrPartition, "topic '\(topic.printable)'", nil)
-        client.refreshMetadata(topics: [], deadline: deadline) { [self] result in
-            guard case .success(let metadata) = result, let broker = metadata.brokers.first else {
-                return completion(.failure(result.failure ?? unknown))
-            }
+        withMetadata(orFail: completion) { metadata in
+            guard let broker = metadata.brokers.first else { return completion(.failure(unknown)) }
             Admin(client, deadline: min(deadline, client.loop.now + .seconds(2))).describeConfigs(.broker(broker.id)) { result in
-                let entries = (try? result.get()) ?? []
-                let allowed = entries.first { $0.name == "auto.create.topics.enable" }?.value
-                guard allowed != "false" else { return completion(.failure(unknown)) }
+                guard (try? result.get())?["auto.create.topics.enable"] != "false" else { return completion(.failure(unknown)) }
                 request(topic, completion)
             }
         }
     }
 
-    private func request(_ topic: String, _ completion: @escaping (Result<TopicInfo, ClientError>) -> Void) {
+    private func request(_ topic: String, _ completion: @escaping ResultHandler<TopicInfo>) {
         let request = MetadataRequest {
             $0.topics = [MetadataRequest.MetadataRequestTopic { $0.name = topic }]
             $0.allowAutoTopicCreation = true
@@ -33,8 +29,4 @@ extension Admin {
             client.topic(topic, deadline: deadline, comesWithin: .seconds(5), completion: completion)
         }
     }
-}
-
-extension Result {
-    fileprivate var failure: Failure? { if case .failure(let error) = self { error } else { nil } }
 }

@@ -6,19 +6,13 @@ import WireProtocol
 
 extension Admin {
     /// Returns nil if no broker knows the balance: all run Apache Kafka, or an older release.
-    package func describeBalance(completion: @escaping (Result<BalanceReport?, ClientError>) -> Void) {
-        client.refreshMetadata(topics: [], deadline: deadline) { result in
-            switch result {
-            case .success(let metadata): describeBalance(at: metadata.brokers.map(\.id).sorted()[...], completion)
-            case .failure(let error): completion(.failure(error))
-            }
-        }
+    package func describeBalance(completion: @escaping ResultHandler<BalanceReport?>) {
+        withMetadata(orFail: completion) { describeBalance(at: $0.brokers.map(\.id).sorted()[...], completion) }
     }
 
     /// Asks one broker after the other. `failure` is what an earlier one has said, unless it does not know the balance.
     private func describeBalance(
-        at brokers: ArraySlice<NodeId>, failure: ClientError? = nil,
-        _ completion: @escaping (Result<BalanceReport?, ClientError>) -> Void
+        at brokers: ArraySlice<NodeId>, failure: ClientError? = nil, _ completion: @escaping ResultHandler<BalanceReport?>
     ) {
         guard let broker = brokers.first else { return completion(failure.map { .failure($0) } ?? .success(nil)) }
         describeConfigs(.balance(broker)) { result in

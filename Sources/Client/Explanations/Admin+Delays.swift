@@ -62,18 +62,13 @@ package struct DelayedRecords: Sendable {
 }
 
 extension Admin {
-    private typealias DelayCompletion = (Result<DelayedRecords, ClientError>) -> Void
-
     /// Returns what waits for a topic, with its first `count` records. Without a topic, only the counts of all.
     package func delayedRecords(
-        of topic: String?, _ choice: DelayChoice = .all, count: Int = 0,
-        completion: @escaping (Result<DelayedRecords, ClientError>) -> Void
+        of topic: String?, _ choice: DelayChoice = .all, count: Int = 0, completion: @escaping ResultHandler<DelayedRecords>
     ) {
-        let resource = DescribeConfigsRequest.DescribeConfigsResource {
-            ($0.resourceType, $0.resourceName) = (DescribeConfigsRequest.delayedType, topic ?? "")
-            $0.configurationKeys = ["count=\(count)", "\(choice.entry.name)=\(choice.entry.value)"]
-        }
-        askBrokers(DescribeConfigsRequest { $0.resources = [resource] }, about: topic) { response, found in
+        let keys = ["count=\(count)", "\(choice.entry.name)=\(choice.entry.value)"]
+        let request = DescribeConfigsRequest([(DescribeConfigsRequest.delayedType, topic ?? "")], keys: keys)
+        askBrokers(request, about: topic) { response, found in
             for entry in response.results.first?.configs ?? [] { found.add(entry.name, Admin.fields(entry.value)) }
             return response.results.first?.errorCode
         } completion: { result in
@@ -87,7 +82,7 @@ extension Admin {
     }
 
     package func cancelDelayedRecords(
-        of topic: String, _ choice: DelayChoice, completion: @escaping (Result<DelayedRecords, ClientError>) -> Void
+        of topic: String, _ choice: DelayChoice, completion: @escaping ResultHandler<DelayedRecords>
     ) {
         let entry = IncrementalAlterConfigsRequest.AlterableConfig {
             ($0.name, $0.value, $0.configOperation) = (
@@ -119,12 +114,10 @@ extension Admin {
     /// `add` reads the response of one broker, and returns its error.
     private func askBrokers<Request: RequestMessage>(
         _ request: Request, about topic: String?, add: @escaping (Request.Response, inout DelayedRecords) -> ErrorCode?,
-        completion: @escaping DelayCompletion
+        completion: @escaping ResultHandler<DelayedRecords>
     ) {
-        client.refreshMetadata(topics: [], deadline: deadline) { result in
-            guard case .success(let metadata) = result, !metadata.brokers.isEmpty else {
-                return completion(result.map { _ in DelayedRecords() })
-            }
+        withMetadata(orFail: completion) { metadata in
+            guard !metadata.brokers.isEmpty else { return completion(.success(DelayedRecords())) }
             var (found, remaining) = (DelayedRecords(), metadata.brokers.count)
             var failure = ClientError.refused(
                 .unsupportedVersion, "the brokers run Apache Kafka, or a Martlet without delayed records")
@@ -133,10 +126,8 @@ extension Admin {
                     switch result {
                     case .failure(let error): failure = error
                     case .success(let response):
-                        if let code = add(response, &found), code.isError, code != .invalidRequest,
-                            case .failure(let error) = Admin.outcome(code, topic.map { "topic '\($0)'" } ?? "the cluster", nil)
-                        {
-                            failure = error
+                        if let code = add(response, &found), code.isError, code != .invalidRequest {
+                            failure = .refused(code, topic.map { "topic '\($0)'" } ?? "the cluster", nil)
                         }
                     }
                     remaining -= 1

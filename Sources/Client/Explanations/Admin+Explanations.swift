@@ -73,79 +73,60 @@ package struct RejectionInfo: Hashable, Sendable {
 }
 
 extension Admin {
-    /// Requests from each broker a configuration resource that only Martlet has. Brokers that do not respond, and those of Apache
-    /// Kafka, are left out. Fails if the client lacks the right.
-    func explanations(
-        of resource: @escaping (NodeId) -> ConfigResource,
-        completion: @escaping (Result<[(broker: NodeId, entries: [ConfigEntry])], ClientError>) -> Void
+    /// Requests from each broker a configuration resource that only Martlet has, and joins what `read` finds there in the order of the
+    /// brokers. Brokers that do not respond, and those of Apache Kafka, are left out. Fails if the client lacks the right.
+    func explanations<Item>(
+        of resource: @escaping (NodeId) -> ConfigResource, completion: @escaping ResultHandler<[Item]>,
+        read: @escaping ([ConfigEntry], NodeId) -> [Item]
     ) {
-        client.refreshMetadata(topics: [], deadline: deadline) { result in
-            guard case .success(let metadata) = result, !metadata.brokers.isEmpty else { return completion(result.map { _ in [] }) }
-            var missing = metadata.brokers.count
-            var found: [(broker: NodeId, entries: [ConfigEntry])] = []
-            var rejection: ClientError?
-            for broker in metadata.brokers {
-                describeConfigs(resource(broker.id)) { result in
-                    switch result {
-                    case .success(let entries): found.append((broker.id, entries))
-                    case .failure(let error): if error.isMissingRight { rejection = error }
-                    }
-                    missing -= 1
-                    guard missing == 0 else { return }
-                    completion(rejection.map { .failure($0) } ?? .success(found.sorted { $0.broker < $1.broker }))
+        let join = { (result: Result<[(NodeId, [ConfigEntry])], ClientError>) in
+            completion(result.map { parts in parts.sorted { $0.0 < $1.0 }.flatMap { broker, entries in read(entries, broker) } })
+        }
+        withMetadata(orFail: completion) { metadata in
+            gatherAll(metadata.brokers.map(\.id), completion: join) { broker, done in
+                describeConfigs(resource(broker)) { result in
+                    if case .failure(let error) = result, !error.isMissingRight { return done(.success([])) }
+                    done(result.map { [(broker, $0)] })
                 }
             }
         }
     }
 
     /// Returns the connections of all brokers.
-    package func listConnections(completion: @escaping (Result<[ConnectionInfo], ClientError>) -> Void) {
-        explanations(of: { .connections($0) }) { result in
-            completion(
-                result.map { parts in
-                    parts.flatMap { broker, entries in entries.compactMap { ConnectionInfo(broker, $0) } }
-                })
+    package func listConnections(completion: @escaping ResultHandler<[ConnectionInfo]>) {
+        explanations(of: ConfigResource.connections, completion: completion) { entries, broker in
+            entries.compactMap { ConnectionInfo(broker, $0) }
         }
     }
 
     /// Closes a connection. The client may open it again.
-    package func closeConnection(_ number: UInt64, of broker: NodeId, completion: @escaping (Result<Void, ClientError>) -> Void) {
+    package func closeConnection(_ number: UInt64, of broker: NodeId, completion: @escaping ResultHandler<Void>) {
         alterConfigs(.connections(broker), [ConfigChange("connection.\(number)", .delete, nil)], completion: completion)
     }
 
     /// Returns the recent rejections of all brokers, newest first.
-    package func listRejections(completion: @escaping (Result<[RejectionInfo], ClientError>) -> Void) {
-        explanations(of: { .rejections($0) }) { result in
-            completion(result.map { parts in parts.flatMap(\.entries).compactMap(RejectionInfo.init).sorted { $0.time > $1.time } })
-        }
+    package func listRejections(completion: @escaping ResultHandler<[RejectionInfo]>) {
+        let sort = { (result: Result<[RejectionInfo], ClientError>) in completion(result.map { $0.sorted { $0.time > $1.time } }) }
+        explanations(of: ConfigResource.rejections, completion: sort) { entries, _ in entries.compactMap(RejectionInfo.init) }
     }
 
     /// Returns the clients that push metrics, of all brokers.
-    package func listPushingClients(completion: @escaping (Result<[PushingClient], ClientError>) -> Void) {
-        explanations(of: { .clientMetrics("", $0) }) { result in
-            completion(result.map { parts in parts.flatMap { PushingClient.all($0.entries, at: $0.broker) } })
-        }
+    package func listPushingClients(completion: @escaping ResultHandler<[PushingClient]>) {
+        explanations(of: { .clientMetrics("", $0) }, completion: completion, read: PushingClient.all)
     }
 
     /// Returns a client with the metrics of its last push; nil if the broker does not know it.
-    package func pushingClient(
-        _ instance: String, at broker: NodeId,
-        completion: @escaping (Result<PushingClient?, ClientError>) -> Void
-    ) {
+    package func pushingClient(_ instance: String, at broker: NodeId, completion: @escaping ResultHandler<PushingClient?>) {
         describeConfigs(.clientMetrics(instance, broker)) { result in
             completion(result.map { PushingClient.all($0, at: broker).first })
         }
     }
 
     /// Returns the recent changes of the cluster, newest first. One broker is enough, since all have the same metadata log.
-    package func recentEvents(completion: @escaping (Result<[ClusterEventInfo], ClientError>) -> Void) {
-        client.refreshMetadata(topics: [], deadline: deadline) { result in
-            guard case .success(let metadata) = result, let broker = metadata.brokers.first else {
-                return completion(result.map { _ in [] })
-            }
-            describeConfigs(.events(broker.id)) { result in
-                completion(result.map(ClusterEventInfo.all))
-            }
+    package func recentEvents(completion: @escaping ResultHandler<[ClusterEventInfo]>) {
+        withMetadata(orFail: completion) { metadata in
+            guard let broker = metadata.brokers.first else { return completion(.success([])) }
+            describeConfigs(.events(broker.id)) { completion($0.map(ClusterEventInfo.all)) }
         }
     }
 }

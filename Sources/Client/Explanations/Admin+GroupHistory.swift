@@ -59,27 +59,12 @@ extension Admin {
     package static let pauseKey = "martlet.paused.until.ms"
 
     /// Returns the recent history of a group from its coordinator. Coordinators of Apache Kafka return an error.
-    package func groupHistory(_ link: CoordinatorClient, completion: @escaping (Result<GroupHistory, ClientError>) -> Void) {
-        let request = DescribeConfigsRequest {
-            $0.resources = [
-                DescribeConfigsRequest.DescribeConfigsResource {
-                    $0.resourceType = DescribeConfigsRequest.groupHistoryType
-                    $0.resourceName = link.key
-                    $0.configurationKeys = nil
-                }
-            ]
-        }
-        let code: (DescribeConfigsResponse) -> ErrorCode = { $0.results.first?.errorCode ?? .none }
-        link.send(request, deadline: deadline, code: code) { result in
-            completion(
-                result.flatMap { response in
-                    let item = response.results.first
-                    let code = item?.errorCode ?? .unknownServerError
-                    guard !code.isError else {
-                        return .failure(.refused(code, "history of group '\(link.key)'", item?.errorMessage))
-                    }
-                    return .success(GroupHistory(item?.configs ?? []))
-                })
+    package func groupHistory(_ link: CoordinatorClient, completion: @escaping ResultHandler<GroupHistory>) {
+        let request = DescribeConfigsRequest([(DescribeConfigsRequest.groupHistoryType, link.key)])
+        send(request, over: link, code: \.results.first?.errorCode, completion: completion) { response throws(ClientError) in
+            let item = response.results.first
+            try (item?.errorCode ?? .unknownServerError).check("history of group '\(link.key)'", item?.errorMessage)
+            return GroupHistory(item?.configs ?? [])
         }
     }
 }

@@ -68,22 +68,14 @@ extension Admin {
                 led[partition.leader, default: []].append(TopicPartition(topic.name, partition.partition))
             }
         }
-        var missing = led.count
-        var sizes: [ReplicaSize] = []
-        guard missing > 0 else { return completion([]) }
-        for (leader, partitions) in led.sorted(by: { $0.key < $1.key }) {
-            folders(of: leader, holding: partitions) { result in
-                sizes += ((try? result.get()) ?? []).flatMap(\.replicas)
-                missing -= 1
-                if missing == 0 { completion(sizes) }
-            }
+        gather(led.sorted { $0.key < $1.key }, completion: completion) { led, done in
+            folders(of: led.key, holding: led.value) { result in done(((try? result.get()) ?? []).flatMap(\.replicas)) }
         }
     }
 
     /// Returns the log directories of a broker with their replicas of `partitions`.
     private func folders(
-        of node: NodeId, holding partitions: [TopicPartition],
-        completion: @escaping (Result<[BrokerFolder], ClientError>) -> Void
+        of node: NodeId, holding partitions: [TopicPartition], completion: @escaping ResultHandler<[BrokerFolder]>
     ) {
         let request = DescribeLogDirsRequest {
             $0.topics = byTopic(partitions).map { topic in
@@ -93,12 +85,9 @@ extension Admin {
                 }
             }
         }
-        client.request(request, to: .node(node), deadline: deadline) { result in
-            completion(
-                result.flatMap { response in
-                    if let error = Self.error(response.errorCode, "broker \(node)", nil) { return .failure(error) }
-                    return .success(response.results.map(BrokerFolder.init))
-                })
+        send(request, to: .node(node), completion: completion) { response throws(ClientError) in
+            try response.errorCode.check("broker \(node)")
+            return response.results.map(BrokerFolder.init)
         }
     }
 }

@@ -44,10 +44,9 @@ package struct ShareRecords: Hashable, Sendable {
 
 extension Admin {
     /// Returns the unfinished records of a group, by partition. Brokers of Apache Kafka do not report them.
-    package func shareRecords(of group: String, completion: @escaping (Result<[ShareRecords], ClientError>) -> Void) {
-        explanations(of: { .shareRecords(group, $0) }) { result in
-            completion(
-                result.map { parts in parts.flatMap { ShareRecords.all($0.entries) }.sorted { $0.partition < $1.partition } })
+    package func shareRecords(of group: String, completion: @escaping ResultHandler<[ShareRecords]>) {
+        explanations(of: { .shareRecords(group, $0) }, completion: sorting(by: \.partition, completion)) { entries, _ in
+            ShareRecords.all(entries)
         }
     }
 }

@@ -18,26 +18,25 @@ package struct MetricSubscription: Hashable, Sendable {
 }
 
 extension Admin {
-    package func listSubscriptions(completion: @escaping (Result<[MetricSubscription], ClientError>) -> Void) {
+    package func listSubscriptions(completion: @escaping ResultHandler<[MetricSubscription]>) {
         let request = ListConfigResourcesRequest { $0.resourceTypes = [ConfigResource.subscription("").type] }
-        retrying(request, to: { _ in .any }, code: \.errorCode) { [self] result in
-            guard case .success(let response) = result else { return completion(result.map { _ in [] }) }
-            if let error = Self.error(response.errorCode, "the subscriptions", nil) { return completion(.failure(error)) }
-            var missing = response.configResources.count
-            var found: [MetricSubscription] = []
-            guard missing > 0 else { return completion(.success([])) }
-            for resource in response.configResources {
-                describeConfigs(.subscription(resource.resourceName)) { result in
-                    if case .success(let entries) = result { found.append(MetricSubscription(resource.resourceName, entries)) }
-                    missing -= 1
-                    if missing == 0 { completion(.success(found.sorted { $0.name < $1.name })) }
+        let describe = { (listed: Result<[String], ClientError>) in
+            guard case .success(let names) = listed else { return completion(listed.map { _ in [] }) }
+            gatherAll(names, completion: sorting(by: \.name, completion)) { name, done in
+                describeConfigs(.subscription(name)) { result in
+                    guard case .success(let entries) = result else { return done(.success([])) }
+                    done(.success([MetricSubscription(name, entries)]))
                 }
             }
+        }
+        send(request, to: .any, retrying: \.errorCode, completion: describe) { response throws(ClientError) in
+            try response.errorCode.check("the subscriptions")
+            return response.configResources.map(\.resourceName)
         }
     }
 
     /// Creates a subscription, or replaces the one with the same name.
-    package func setSubscription(_ subscription: MetricSubscription, completion: @escaping (Result<Void, ClientError>) -> Void) {
+    package func setSubscription(_ subscription: MetricSubscription, completion: @escaping ResultHandler<Void>) {
         let changes = [
             ConfigChange("metrics", .set, subscription.metrics),
             ConfigChange("interval.ms", .set, "\(subscription.interval.wholeMilliseconds)"),
@@ -46,7 +45,7 @@ extension Admin {
         alterConfigs(.subscription(subscription.name), changes, completion: completion)
     }
 
-    package func deleteSubscription(_ name: String, completion: @escaping (Result<Void, ClientError>) -> Void) {
+    package func deleteSubscription(_ name: String, completion: @escaping ResultHandler<Void>) {
         let changes = ["metrics", "interval.ms", "match"].map { ConfigChange($0, .delete, nil) }
         alterConfigs(.subscription(name), changes, completion: completion)
     }
@@ -54,7 +53,7 @@ extension Admin {
 
 extension MetricSubscription {
     fileprivate init(_ name: String, _ entries: [ConfigEntry]) {
-        func value(_ key: String) -> String { entries.first { $0.name == key }?.value ?? "" }
+        func value(_ key: String) -> String { entries[key] ?? "" }
         self.init(
             name: name, metrics: value("metrics"), interval: .milliseconds(Int64(value("interval.ms")) ?? 0), match: value("match"))
     }

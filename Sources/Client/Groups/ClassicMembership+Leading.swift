@@ -11,8 +11,7 @@ extension ClassicMembership {
 
     /// Computes the assignment for the members that `response` lists.
     func lead(
-        _ response: JoinGroupResponse, _ assignor: ClassicAssignor?,
-        completion: @escaping (Result<(Assignments, Leadership), ClientError>) -> Void
+        _ response: JoinGroupResponse, _ assignor: ClassicAssignor?, completion: @escaping ResultHandler<(Assignments, Leadership)>
     ) {
         guard let assignor else {
             let name = response.protocolName ?? ""

@@ -60,7 +60,7 @@ package final class CoordinatorClient {
         _ request: Request, while isDue: @escaping () -> Bool = { true }, repetition: (() -> Request)? = nil,
         timeout: Duration? = nil, deadline: Instant,
         code: @escaping (Request.Response) -> ErrorCode,
-        completion: @escaping (Result<Request.Response, ClientError>) -> Void
+        completion: @escaping ResultHandler<Request.Response>
     ) {
         guard !isClosed else { return completion(.failure(.closed)) }
         guard isDue() else { return completion(.failure(.refused(.unknownMemberId, "\(Request.apiKey)", nil))) }

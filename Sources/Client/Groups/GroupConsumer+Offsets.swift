@@ -88,9 +88,7 @@ extension GroupConsumer {
     }
 
     /// Fetches the committed offsets. Partitions without one are left out of the result.
-    private func fetchCommitted(
-        _ partitions: [TopicPartition], completion: @escaping (Result<[TopicPartition: Offset], ClientError>) -> Void
-    ) {
+    private func fetchCommitted(_ partitions: [TopicPartition], completion: @escaping ResultHandler<[TopicPartition: Offset]>) {
         Admin(client, deadline: loop.now + requestTimeout).fetchOffsets(
             link, partitions: partitions, requireStable: true, member: settings.groupProtocol == .consumer ? identity : nil
         ) { result in
@@ -101,9 +99,7 @@ extension GroupConsumer {
         }
     }
 
-    private func findReset(
-        _ partitions: [TopicPartition], completion: @escaping (Result<[TopicPartition: Offset], ClientError>) -> Void
-    ) {
+    private func findReset(_ partitions: [TopicPartition], completion: @escaping ResultHandler<[TopicPartition: Offset]>) {
         let spec: OffsetSpec
         switch settings.reset {
         case .earliest: spec = .start
@@ -128,10 +124,7 @@ extension GroupConsumer {
     // MARK: Commits
 
     /// Commits the offsets of all processed records, or only those of the partitions in `only`.
-    package func commit(
-        only: Set<TopicPartition>? = nil, deadline: Instant? = nil,
-        completion: @escaping (Result<Void, ClientError>) -> Void
-    ) {
+    package func commit(only: Set<TopicPartition>? = nil, deadline: Instant? = nil, completion: @escaping ResultHandler<Void>) {
         commit(uncommitted(only: only), deadline: deadline, completion: completion)
     }
 
@@ -186,10 +179,7 @@ extension GroupConsumer {
 
     /// Commits `offsets`, each of them the offset of the next record to read. A commit is sent when the previous one has its
     /// response. Otherwise the repetition of a lost commit could arrive after a later one and set the group's offset back.
-    package func commit(
-        _ offsets: [TopicPartition: Offset], deadline: Instant? = nil,
-        completion: @escaping (Result<Void, ClientError>) -> Void
-    ) {
+    package func commit(_ offsets: [TopicPartition: Offset], deadline: Instant? = nil, completion: @escaping ResultHandler<Void>) {
         guard !offsets.isEmpty else { return completion(.success(())) }
         guard commits.count < GroupConsumer.commitsMax else { return completion(.failure(.bufferFull)) }
         // The commit keeps the identity of the member that requested it: the coordinator rejects it if the member has rejoined

@@ -39,7 +39,7 @@ package final class GroupConsumer {
         /// The consumer's `lossCount` when the commit was requested.
         var lossCount: Int
         var deadline: Instant
-        var completion: (Result<Void, ClientError>) -> Void
+        var completion: ResultHandler<Void>
     }
 
     /// Limit of commits that were not sent yet. Further commits fail.

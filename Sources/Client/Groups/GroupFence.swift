@@ -68,10 +68,7 @@ extension WaitingClient {
 
 extension Admin {
     /// Removes members from a group. Those that are alive join again. It is no error if a member has left meanwhile.
-    func removeMembers(
-        _ link: CoordinatorClient, _ members: [String], reason: String,
-        completion: @escaping (Result<Void, ClientError>) -> Void
-    ) {
+    func removeMembers(_ link: CoordinatorClient, _ members: [String], reason: String, completion: @escaping ResultHandler<Void>) {
         let request = LeaveGroupRequest {
             $0.groupId = link.key
             $0.members = members.map { member in
@@ -81,11 +78,8 @@ extension Admin {
                 }
             }
         }
-        link.send(request, deadline: deadline, code: \.errorCode) { result in
-            completion(
-                result.flatMap { response in
-                    Self.error(response.errorCode, "group '\(link.key)'", nil).map { .failure($0) } ?? .success(())
-                })
+        send(request, over: link, code: \.errorCode, completion: completion) { response throws(ClientError) in
+            try response.errorCode.check("group '\(link.key)'")
         }
     }
 }

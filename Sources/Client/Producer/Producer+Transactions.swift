@@ -44,7 +44,7 @@ final class ProducerTransaction {
 }
 
 /// Gets the result of an operation on transactions.
-package typealias TransactionHandler = (Result<Void, ClientError>) -> Void
+package typealias TransactionHandler = ResultHandler<Void>
 
 extension Producer {
     private static let fenced = ClientError.refused(.producerFenced, "another producer has the same transactional id now")
@@ -86,7 +86,7 @@ extension Producer {
     /// Sends a request to the coordinator, and repeats it while the coordinator still completes the previous transaction.
     private func ask<Request: RequestMessage>(
         _ request: Request, _ deadline: Instant, code: KeyPath<Request.Response, ErrorCode>,
-        completion: @escaping (Result<Request.Response, ClientError>) -> Void
+        completion: @escaping ResultHandler<Request.Response>
     ) {
         transaction?.link.send(request, deadline: deadline, code: { $0[keyPath: code] }) { [self] result in
             guard case .success(let response) = result else { return completion(result) }

@@ -99,4 +99,4 @@ package struct Delivery: Hashable, Sendable {
 }
 
 /// Called once for a record, inside the producer's event loop.
-package typealias DeliveryHandler = (Result<Delivery, ClientError>) -> Void
+package typealias DeliveryHandler = ResultHandler<Delivery>

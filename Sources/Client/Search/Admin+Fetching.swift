@@ -11,7 +11,7 @@ extension Admin {
     /// room have no batches, or are left out. `completion` gets the records, or the first error.
     package func fetchRecords(
         _ positions: [(partition: TopicPartition, offset: Offset)], readsCommitted: Bool = false, bytesMax: Int,
-        completion: @escaping (Result<[FetchedRecords], ClientError>) -> Void
+        completion: @escaping ResultHandler<[FetchedRecords]>
     ) {
         let topics = Set(positions.map(\.partition.topic)).sorted()
         followingLeaders(of: topics, completion: completion) { done in
@@ -22,11 +22,10 @@ extension Admin {
     /// Fetches from the leaders that the client knows.
     private func fetchOnce(
         _ positions: [(partition: TopicPartition, offset: Offset)], _ topics: [String], readsCommitted: Bool, bytesMax: Int,
-        completion: @escaping (Result<[FetchedRecords], ClientError>) -> Void
+        completion: @escaping ResultHandler<[FetchedRecords]>
     ) {
-        let client = client
         let isKnown = positions.allSatisfy { client.metadata.leader(of: $0.partition) != nil }
-        let send = { [self] in
+        let fetch = {
             var byNode: [NodeId: [(TopicPartition, Offset)]] = [:]
             for (partition, offset) in positions {
                 guard let leader = client.metadata.leader(of: partition) else {
@@ -35,28 +34,18 @@ extension Admin {
                 }
                 byNode[leader, default: []].append((partition, offset))
             }
-            var (missing, found, failure) = (byNode.count, [FetchedRecords](), ClientError?.none)
-            guard missing > 0 else { return completion(.success([])) }
-            for (node, items) in byNode.sorted(by: { $0.key < $1.key }) {
-                let destination = Destination.leader(node, of: items.map(\.0))
-                client.request(request(items, readsCommitted, bytesMax / byNode.count), to: destination, deadline: deadline) {
-                    result in
-                    switch result {
-                    case .failure(let error): failure = failure ?? error
-                    case .success(let response): failure = failure ?? read(response, items, into: &found)
-                    }
-                    missing -= 1
-                    if missing == 0 { completion(failure.map { .failure($0) } ?? .success(found)) }
+            gatherAll(byNode.sorted { $0.key < $1.key }, completion: completion) { led, done in
+                let request = fetchRequest(led.value, readsCommitted: readsCommitted, bytesMax: bytesMax / byNode.count)
+                send(request, to: .leader(led.key, of: led.value.map(\.0)), completion: done) { response throws(ClientError) in
+                    try records(in: response, led.value)
                 }
             }
         }
-        guard !isKnown else { return send() }
-        client.refreshMetadata(topics: topics, deadline: deadline) { result in
-            if case .failure(let error) = result { completion(.failure(error)) } else { send() }
-        }
+        if isKnown { fetch() } else { withMetadata(of: topics, orFail: completion) { _ in fetch() } }
     }
 
-    private func request(_ items: [(TopicPartition, Offset)], _ readsCommitted: Bool, _ bytesMax: Int) -> FetchRequest {
+    /// Makes a request that does not wait for records.
+    func fetchRequest(_ items: [(TopicPartition, Offset)], readsCommitted: Bool, bytesMax: Int) -> FetchRequest {
         FetchRequest {
             $0.isolationLevel = readsCommitted ? 1 : 0
             $0.maxWaitMs = 0
@@ -78,25 +67,20 @@ extension Admin {
         }
     }
 
-    /// Adds the records of a response. Returns the error of the first partition with one.
-    private func read(
-        _ response: FetchResponse, _ asked: [(TopicPartition, Offset)], into found: inout [FetchedRecords]
-    ) -> ClientError? {
-        if response.errorCode.isError { return .refused(response.errorCode, "a fetch", nil) }
+    /// Returns the records of a response. Throws the error of the first partition with one.
+    private func records(in response: FetchResponse, _ asked: [(TopicPartition, Offset)]) throws(ClientError) -> [FetchedRecords] {
+        try response.errorCode.check("a fetch")
         let offsets = Dictionary(asked) { first, _ in first }
+        var found: [FetchedRecords] = []
         for topic in response.responses {
             let name = topic.topic.isEmpty ? client.metadata[topic.topicId]?.name ?? "" : topic.topic
             for item in topic.partitions {
                 let partition = TopicPartition(name, item.partitionIndex)
                 guard let offset = offsets[partition] else { continue }
-                if item.errorCode.isError { return .refused(item.errorCode, "\(partition)", nil) }
-                do throws(ClientError) {
-                    found.append(try FetchedRecords(partition, from: offset, item))
-                } catch {
-                    return error
-                }
+                try item.errorCode.check("\(partition)")
+                found.append(try FetchedRecords(partition, from: offset, item))
             }
         }
-        return nil
+        return found
     }
 }

@@ -11,67 +11,47 @@ extension Admin {
     /// Fetches those batches of `blocks` that may have a match. `next` of the results shows how far each block was searched.
     package func fetchMatching(
         _ filter: RecordFilter, in blocks: [RecordSearch.Block], bytesMax: Int,
-        completion: @escaping (Result<[FetchedRecords], ClientError>) -> Void
+        completion: @escaping ResultHandler<[FetchedRecords]>
     ) {
         let fetchAll = { [self] in
             fetchRecords(blocks.map { ($0.partition, $0.start) }, bytesMax: bytesMax, completion: completion)
         }
         let isKnown = blocks.allSatisfy { client.metadata.leader(of: $0.partition) != nil }
         guard !filter.isEmpty, client.mayAskForMatches, isKnown else { return fetchAll() }
-        var byNode: [NodeId: [RecordSearch.Block]] = [:]
-        for block in blocks { byNode[client.metadata.leader(of: block.partition) ?? .none, default: []].append(block) }
-        var (missing, found, hasFailed) = (byNode.count, [Matches](), false)
-        guard missing > 0 else { return completion(.success([])) }
-        for (node, own) in byNode.sorted(by: { $0.key < $1.key }) {
-            client.request(request(filter, own), to: .leader(node, of: own.map(\.partition)), deadline: deadline) {
-                [self] (result: Result<DescribeConfigsResponse, ClientError>) in
-                switch result {
-                case .success(let response) where response.results.first?.errorCode == ErrorCode.none:
-                    found += (response.results.first?.configs ?? []).compactMap { Matches($0, own) }
-                case .success(let response):
-                    // Apache Kafka does not know the type of the resource.
-                    if response.results.first?.errorCode == .invalidRequest { client.mayAskForMatches = false }
-                    hasFailed = true
-                case .failure: hasFailed = true
-                }
-                missing -= 1
-                guard missing == 0 else { return }
-                if hasFailed { fetchAll() } else { fetch(found, completion: completion) }
+        let byNode = Dictionary(grouping: blocks) { client.metadata.leader(of: $0.partition) ?? .none }
+        let fetchFound = { (result: Result<[Matches], ClientError>) in
+            if case .success(let matches) = result { fetch(matches, completion: completion) } else { fetchAll() }
+        }
+        gatherAll(byNode.sorted { $0.key < $1.key }, completion: fetchFound) { led, done in
+            let leader = Destination.leader(led.key, of: led.value.map(\.partition))
+            send(request(filter, led.value), to: leader, completion: done) { response throws(ClientError) in
+                let code = response.results.first?.errorCode ?? .unknownServerError
+                // Apache Kafka does not know the type of the resource.
+                if code == .invalidRequest { client.mayAskForMatches = false }
+                try code.check("a search")
+                return (response.results.first?.configs ?? []).compactMap { Matches($0, led.value) }
             }
         }
     }
 
     private func request(_ filter: RecordFilter, _ blocks: [RecordSearch.Block]) -> DescribeConfigsRequest {
-        DescribeConfigsRequest {
-            $0.resources = [
-                DescribeConfigsRequest.DescribeConfigsResource {
-                    $0.resourceType = DescribeConfigsRequest.searchType
-                    $0.resourceName = blocks.first?.partition.topic ?? ""
-                    let terms = [("key", filter.terms.key), ("text", filter.terms.text), ("header", filter.terms.header)]
-                    $0.configurationKeys =
-                        terms.map { "\($0)=\($1)" } + blocks.map { "block=\($0.partition.partition):\($0.start):\($0.end)" }
-                }
-            ]
-        }
+        let terms = [("key", filter.terms.key), ("text", filter.terms.text), ("header", filter.terms.header)]
+        let keys = terms.map { "\($0)=\($1)" } + blocks.map { "block=\($0.partition.partition):\($0.start):\($0.end)" }
+        return DescribeConfigsRequest([(DescribeConfigsRequest.searchType, blocks.first?.partition.topic ?? "")], keys: keys)
     }
 
     /// Fetches the batches that a broker has named.
-    private func fetch(_ matches: [Matches], completion: @escaping (Result<[FetchedRecords], ClientError>) -> Void) {
-        var found = matches.map(\.progress)
-        let ranges = matches.flatMap { match in match.ranges.map { (match.partition, $0) } }
-        var (missing, failure) = (ranges.count, ClientError?.none)
-        guard missing > 0 else { return completion(.success(found)) }
-        for (partition, range) in ranges {
-            fetchRecords([(partition, range.start)], bytesMax: range.byteCount) { result in
-                switch result {
-                case .success(let fetched): found += fetched.map { $0.cut(at: range.end) }
-                case .failure(let error): failure = failure ?? error
-                }
-                missing -= 1
-                guard missing == 0 else { return }
-                // In the order of the offsets, as a search expects them.
-                completion(
-                    failure.map { .failure($0) } ?? .success(found.sorted { ($0.partition, $0.from) < ($1.partition, $1.from) }))
+    private func fetch(_ matches: [Matches], completion: @escaping ResultHandler<[FetchedRecords]>) {
+        let progress = matches.map(\.progress)
+        let ranges = matches.flatMap { match in match.ranges.map { (partition: match.partition, range: $0) } }
+        guard !ranges.isEmpty else { return completion(.success(progress)) }
+        let join = { (result: Result<[FetchedRecords], ClientError>) in
+            // In the order of the offsets, as a search expects them.
+            completion(result.map { found in (progress + found).sorted { ($0.partition, $0.from) < ($1.partition, $1.from) } })
+        }
+        gatherAll(ranges, completion: join) { match, done in
+            fetchRecords([(match.partition, match.range.start)], bytesMax: match.range.byteCount) { result in
+                done(result.map { fetched in fetched.map { $0.cut(at: match.range.end) } })
             }
         }
     }

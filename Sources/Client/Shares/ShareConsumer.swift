@@ -133,7 +133,7 @@ package final class ShareConsumer {
     }
 
     /// Sends all acknowledgements. `completion` gets the first error of a broker, if there is one.
-    package func commit(completion: @escaping (Result<Void, ClientError>) -> Void) {
+    package func commit(completion: @escaping ResultHandler<Void>) {
         loop.assertInside()
         let waiter = AcknowledgementWaiter(completion)
         for session in sessions.values {
@@ -168,7 +168,7 @@ package final class ShareConsumer {
 
     /// Sends all acknowledgements, releases the other records, and leaves the group. No event follows. `completion` gets the
     /// first error of the last acknowledgements.
-    package func close(deadline: Instant, completion: @escaping (Result<Void, ClientError>) -> Void) {
+    package func close(deadline: Instant, completion: @escaping ResultHandler<Void>) {
         guard closing == nil, !isClosed else { return completion(.success(())) }
         onEvent = nil
         for delivery in deliveries.values { delivery.lock.lose() }

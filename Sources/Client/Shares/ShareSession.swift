@@ -9,9 +9,9 @@ import Channel
 final class AcknowledgementWaiter {
     private var openCount = 1
     private var firstError: ClientError?
-    private let completion: (Result<Void, ClientError>) -> Void
+    private let completion: ResultHandler<Void>
 
-    init(_ completion: @escaping (Result<Void, ClientError>) -> Void) { self.completion = completion }
+    init(_ completion: @escaping ResultHandler<Void>) { self.completion = completion }
 
     func begin() { openCount += 1 }
 

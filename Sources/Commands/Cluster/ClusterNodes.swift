@@ -41,7 +41,7 @@ enum ClusterNodes {
         _ = try arguments.wantsJson()
         let session = try Session(arguments)
         let state = try ClusterState(session)
-        let cordoned = try state.cordoned(session)
+        let cordoned = state.cordoned(session)
         let rows = state.nodes.map { Row($0, state, cordoned) }
         try Listing(
             rows,

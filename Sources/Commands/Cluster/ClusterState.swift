@@ -66,13 +66,13 @@ struct ClusterState: Sendable {
 
     /// Makes an empty plan.
     func plan(_ session: Session) throws -> ReassignmentPlan {
-        ReassignmentPlan(topics, nodes, ongoing: try knownReassignments, cordoned: try cordoned(session))
+        ReassignmentPlan(topics, nodes, ongoing: try knownReassignments, cordoned: cordoned(session))
     }
 
     /// Returns the brokers that get no new replicas.
-    func cordoned(_ session: Session) throws -> Set<NodeId> {
+    func cordoned(_ session: Session) -> Set<NodeId> {
         let alive = nodes.filter { !$0.isFenced }.map(\.broker.id)
-        return try session.admin { admin, done in admin.cordoned(alive) { done(.success($0)) } }
+        return Set(session.call(within: session.timeout) { $0.cordoned(alive, completion: $1) })
     }
 
     var knownReassignments: [OngoingReassignment] {

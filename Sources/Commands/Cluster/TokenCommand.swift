@@ -80,7 +80,7 @@ package enum TokenCommand {
         })
 
     private typealias Change =
-        @Sendable (Admin, [UInt8], Duration?, @escaping (Result<Timestamp, ClientError>) -> Void) -> Void
+        @Sendable (Admin, [UInt8], Duration?, @escaping ResultHandler<Timestamp>) -> Void
 
     private static func change(_ arguments: Arguments, _ option: String, _ change: @escaping Change) throws -> Int32 {
         let id = try arguments.required(0, "ID")

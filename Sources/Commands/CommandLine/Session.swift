@@ -101,9 +101,7 @@ final class Session: WaitingClient {
     }
 
     /// Runs an operation with a deadline and returns its value. Throws its error.
-    func admin<Value: Sendable>(
-        _ body: @escaping @Sendable (Admin, @escaping (Result<Value, ClientError>) -> Void) -> Void
-    ) throws -> Value {
+    func admin<Value: Sendable>(_ body: @escaping @Sendable (Admin, @escaping ResultHandler<Value>) -> Void) throws -> Value {
         try value(result(body))
     }
 

@@ -28,7 +28,7 @@ struct GroupLink: Sendable {
     }
 
     func ask<Value: Sendable>(
-        _ body: @escaping @Sendable (Admin, CoordinatorClient, @escaping (Result<Value, ClientError>) -> Void) -> Void
+        _ body: @escaping @Sendable (Admin, CoordinatorClient, @escaping ResultHandler<Value>) -> Void
     ) throws(ClientError) -> Value {
         let link = link
         return try person.ask { admin, done in body(admin, link.value, done) }
