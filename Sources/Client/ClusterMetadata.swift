@@ -77,6 +77,8 @@ package struct TopicInfo: Hashable, Sendable {
         self.partitions = partitions
     }
 
+    package var topicPartitions: [TopicPartition] { partitions.map { TopicPartition(name, $0.partition) } }
+
     package subscript(partition: Int32) -> PartitionInfo? {
         partitions.indices.contains(Int(partition)) ? partitions[Int(partition)] : nil
     }

@@ -29,6 +29,11 @@ extension WaitingClient {
         _ body: @escaping @Sendable (Admin, @escaping ResultHandler<Value>) -> Void
     ) throws(ClientError) -> Value { try result(body).get() }
 
+    /// Makes a client of the coordinator of a group, or of a transactional id. Its connections stay until it is closed.
+    package func link(to key: String, _ kind: CoordinatorClient.Kind = .group) -> Confined<CoordinatorClient> {
+        call { client, done in done(Confined(CoordinatorClient(client, key: key, kind), to: client.loop)) }
+    }
+
     /// The record at an offset; nil if there is none, as after a compaction.
     package func record(at offset: Offset, of partition: TopicPartition) throws -> FoundRecord? {
         guard let found = try firstRecord(of: partition, from: offset), found.record.offset == offset else { return nil }
@@ -53,16 +58,18 @@ extension WaitingClient {
 
     /// The last record below `end`; nil if there is none, or if `isOver` has ended the search.
     package func lastRecord(of partition: TopicPartition, below end: Offset, isOver: () -> Bool) throws -> FoundRecord? {
-        let bounds: [FoundOffset] = try ask { $0.listOffsets([(partition, .start)], readsCommitted: false, completion: $1) }
-        guard let start = bounds.first, start.error == nil else { return nil }
+        guard let start = try offsets([(partition, .start)]).first, start.error == nil else { return nil }
         let rest = RecordSearch.Rest(partition: partition.partition, start: start.offset, end: end)
         var search = RecordSearch(topic: partition.topic, filter: RecordFilter(), rests: [rest])
         return try search.advance(limit: 1, isOver: isOver) { blocks in
-            try ask { admin, done in
-                admin.fetchRecords(blocks.map { ($0.partition, $0.start) }, bytesMax: 1 << 20, completion: done)
-            }
+            try ask { $0.fetchRecords(blocks.map { ($0.partition, $0.start) }, bytesMax: 1 << 20, completion: $1) }
         }.first
     }
+}
+
+extension Confined<CoordinatorClient> {
+    /// Closes the connections to the coordinator. Any thread may call.
+    package func close() { confinement.post { value.close() } }
 }
 
 /// A partition with the offsets to read: from the first one up to, but not including, the second.

@@ -74,16 +74,10 @@ public final class Cluster: Sendable {
         }
         real.start()
         let loop = environment.loops[0]
-        let chosen = settings
-        let made: Confined<ClusterClient> = await withCheckedContinuation { continuation in
-            loop.post {
-                continuation.resume(returning: Confined(ClusterClient(environment, on: loop, chosen), to: loop))
-            }
-        }
+        client = await loop.value { [settings] done in done(Confined(ClusterClient(environment, on: loop, settings), to: loop)) }
         self.real = real
         self.loop = loop
         self.timeout = timeout
-        client = made
     }
 
     deinit { real.stop() }
@@ -98,17 +92,12 @@ public final class Cluster: Sendable {
     func request<Value: Sendable>(
         _ body: @escaping @Sendable (Admin, @escaping ResultHandler<Value>) -> Void
     ) async throws(ClusterError) -> Value {
-        let client = client
-        let timeout = timeout
-        let result: Result<Value, ClientError> = await withCheckedContinuation { continuation in
-            loop.post {
-                body(Admin(client.value, timeout: timeout)) { continuation.resume(returning: $0) }
-            }
-        }
-        switch result {
-        case .success(let value): return value
-        case .failure(let error): throw ClusterError(error)
-        }
+        try await loop.result { [client, timeout] done in body(Admin(client.value, timeout: timeout), done) }
+    }
+
+    /// Makes a producer on this connection.
+    func makeProducer(_ settings: ProducerSettings) async -> Confined<Producer> {
+        await loop.value { [client] done in done(Confined(Producer(client.value, settings), to: client.confinement)) }
     }
 
     // MARK: Topics
@@ -146,4 +135,16 @@ public final class Cluster: Sendable {
         let outcomes: [Admin.Outcome] = try await request { $0.deleteTopics([name], completion: $1) }
         if let error = outcomes.first?.error { throw ClusterError(error) }
     }
+}
+
+extension Confinement {
+    /// Runs `body` inside the event loop, and returns what it passes to its argument, which it must call once.
+    func value<Value: Sendable>(_ body: @escaping @Sendable (@escaping (Value) -> Void) -> Void) async -> Value {
+        await withCheckedContinuation { continuation in post { body { continuation.resume(returning: $0) } } }
+    }
+
+    /// Runs an operation inside the event loop, and returns its value or throws its error.
+    func result<Value: Sendable>(
+        _ body: @escaping @Sendable (@escaping ResultHandler<Value>) -> Void
+    ) async throws(ClusterError) -> Value { try await value(body).mapError(ClusterError.init).get() }
 }

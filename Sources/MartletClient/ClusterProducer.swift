@@ -82,13 +82,7 @@ public struct ProducerOptions: Sendable {
 extension Cluster {
     /// Makes a producer on this connection.
     public func producer(_ options: ProducerOptions = ProducerOptions()) async -> ClusterProducer {
-        let client = client
-        let settings = options.settings
-        let loop = loop
-        let producer: Confined<Producer> = await withCheckedContinuation { continuation in
-            loop.post { continuation.resume(returning: Confined(Producer(client.value, settings), to: loop)) }
-        }
-        return ClusterProducer(self, producer)
+        ClusterProducer(self, await makeProducer(options.settings))
     }
 }
 
@@ -114,16 +108,8 @@ public final class ClusterProducer: Sendable {
     @discardableResult
     public func send(_ records: [OutgoingRecord], to topic: String) async throws(ClusterError) -> [RecordPosition] {
         guard !records.isEmpty else { return [] }
-        let producer = producer
-        let result: Result<[RecordPosition], ClientError> = await withCheckedContinuation { continuation in
-            cluster.loop.post {
-                let collector = DeliveryCollector(records.count) { continuation.resume(returning: $0) }
-                Self.enqueue(records, to: topic, producer.value, collector)
-            }
-        }
-        switch result {
-        case .success(let positions): return positions
-        case .failure(let error): throw ClusterError(error)
+        return try await cluster.loop.result { [producer] done in
+            Self.enqueue(records, to: topic, producer.value, DeliveryCollector(records.count, done))
         }
     }
 
@@ -139,10 +125,7 @@ public final class ClusterProducer: Sendable {
 
     /// Sends all waiting records without lingering and returns when no record is in flight.
     public func flush() async {
-        let producer = producer
-        await withCheckedContinuation { continuation in
-            cluster.loop.post { producer.value.flush { continuation.resume() } }
-        }
+        await cluster.loop.value { [producer] done in producer.value.flush { done(()) } }
     }
 }
 

@@ -62,14 +62,11 @@ extension Cluster {
         of topic: String, partitions: [Int]? = nil, from start: StartingPoint = .beginning, stopsAtEnd: Bool = false,
         committedOnly: Bool = false
     ) async throws(ClusterError) -> ClusterRecords {
-        let info: TopicInfo = try await request { admin, done in
-            admin.client.topic(topic, deadline: admin.deadline, completion: done)
-        }
+        let info: TopicInfo = try await request { $0.topic(topic, completion: $1) }
         let chosen = (partitions.map { $0.map { Int32(clamping: $0) } } ?? info.partitions.map(\.partition)).map {
             TopicPartition(topic, $0)
         }
-        let spec = start.offsetSpec
-        let specs = chosen.flatMap { partition in [(partition, OffsetSpec.end), (partition, spec ?? .start)] }
+        let specs = chosen.with([.end, start.offsetSpec ?? .start])
         let found: [FoundOffset] = try await request { $0.listOffsets(specs, readsCommitted: committedOnly, completion: $1) }
         if let error = found.lazy.compactMap(\.error).first { throw ClusterError(error) }
         var assignment: [Assignment] = []

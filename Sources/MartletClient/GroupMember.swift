@@ -150,15 +150,12 @@ public final class GroupMember: AsyncSequence, Sendable {
     }
 
     static func begin(_ cluster: Cluster, _ settings: GroupConsumerSettings) async -> GroupMember {
-        let client = cluster.client
-        return await withCheckedContinuation { continuation in
-            cluster.loop.post {
-                let consumer = GroupConsumer(client.value, settings)
-                let member = GroupMember(cluster, Confined(consumer, to: cluster.loop))
-                consumer.onEvent = { [weak member] event in member?.handleEvent(event) }
-                consumer.start()
-                continuation.resume(returning: member)
-            }
+        await cluster.loop.value { done in
+            let consumer = GroupConsumer(cluster.client.value, settings)
+            let member = GroupMember(cluster, Confined(consumer, to: cluster.loop))
+            consumer.onEvent = { [weak member] event in member?.handleEvent(event) }
+            consumer.start()
+            done(member)
         }
     }
 
@@ -232,49 +229,32 @@ public final class GroupMember: AsyncSequence, Sendable {
     private func commit(
         if mayCommit: @escaping @Sendable (GroupConsumer, Inbox<Item>) -> Bool
     ) async throws(ClusterError) {
-        let (consumer, inbox) = (consumer, inbox)
-        let result: Result<Void, ClientError> = await withCheckedContinuation { continuation in
-            cluster.loop.post {
-                guard mayCommit(consumer.value, inbox) else {
-                    return continuation.resume(
-                        returning: .failure(GroupMember.lostPartitions))
-                }
-                consumer.value.commit { continuation.resume(returning: $0) }
-            }
+        try await cluster.loop.result { [consumer, inbox] (done: @escaping ResultHandler<Void>) in
+            guard mayCommit(consumer.value, inbox) else { return done(.failure(GroupMember.lostPartitions)) }
+            consumer.value.commit(completion: done)
         }
-        if case .failure(let error) = result { throw ClusterError(error) }
     }
 
     /// Commits the processed records as a part of the transaction of `producer`.
     func commit(in producer: Confined<Producer>, through record: IncomingRecord?) async throws(ClusterError) {
         if let record { record.progress?.finish(upTo: Offset(record.offset) + 1) }
-        let (consumer, inbox) = (consumer, inbox)
-        let result: Result<Void, ClientError> = await withCheckedContinuation { continuation in
-            cluster.loop.post {
-                // If the body takes too long, the member loses its partition, and another member reads the record again.
-                let isKept =
-                    record.map { record in
-                        consumer.value.hasKept(PartitionName(record.topic, record.partition).name, since: record.progress)
-                    } ?? true
-                guard isKept, !inbox.contains(where: \.isLoss) else {
-                    return continuation.resume(
-                        returning: .failure(GroupMember.lostPartitions))
-                }
-                consumer.value.commit(in: producer.value) { continuation.resume(returning: $0) }
-            }
+        try await cluster.loop.result { [consumer, inbox] (done: @escaping ResultHandler<Void>) in
+            // If the body takes too long, the member loses its partition, and another member reads the record again.
+            let isKept =
+                record.map { record in
+                    consumer.value.hasKept(PartitionName(record.topic, record.partition).name, since: record.progress)
+                } ?? true
+            guard isKept, !inbox.contains(where: \.isLoss) else { return done(.failure(GroupMember.lostPartitions)) }
+            consumer.value.commit(in: producer.value, completion: done)
         }
-        if case .failure(let error) = result { throw ClusterError(error) }
     }
 
     /// Handles the end of the transaction with offsets of this member. After an abort their records arrive again.
     func endTransaction(isCommitted: Bool) async {
-        let consumer = consumer
-        await withCheckedContinuation { (continuation: CheckedContinuation<Void, Never>) in
-            cluster.loop.post {
-                consumer.value.endTransaction(isCommitted: isCommitted)
-                if !isCommitted { self.releaseWithdrawn() }
-                continuation.resume()
-            }
+        await cluster.loop.value { [self] done in
+            consumer.value.endTransaction(isCommitted: isCommitted)
+            if !isCommitted { releaseWithdrawn() }
+            done(())
         }
     }
 
@@ -295,21 +275,17 @@ public final class GroupMember: AsyncSequence, Sendable {
 
     /// Continues at another offset of a partition. Records that were fetched before do not arrive any more.
     public func seek(_ partition: PartitionName, to offset: Int64) async {
-        await withCheckedContinuation { (continuation: CheckedContinuation<Void, Never>) in
-            cluster.loop.post {
-                self.consumer.value.seek(partition.name, to: Offset(offset))
-                self.releaseWithdrawn()
-                continuation.resume()
-            }
+        await cluster.loop.value { [self] done in
+            consumer.value.seek(partition.name, to: Offset(offset))
+            releaseWithdrawn()
+            done(())
         }
     }
 
     /// Commits the offsets of all processed records, unless `commitInterval` is nil, and leaves the group.
     public func close() async {
         let (consumer, loop) = (consumer, cluster.loop)
-        await withCheckedContinuation { (continuation: CheckedContinuation<Void, Never>) in
-            loop.post { consumer.value.close(deadline: loop.now + .seconds(10)) { continuation.resume() } }
-        }
+        await loop.value { done in consumer.value.close(deadline: loop.now + .seconds(10)) { done(()) } }
         inbox.end(dropsRest: true)
     }
 

@@ -58,16 +58,12 @@ extension Cluster {
         settings.recordsMax = max(1, options.recordLimit)
         settings.isExact = true
         settings.holdMax = options.holdLimit
-        let (client, loop) = (client, loop)
-        let chosen = settings
-        return await withCheckedContinuation { continuation in
-            loop.post {
-                let consumer = ShareConsumer(client.value, chosen)
-                let member = ShareMember(self, Confined(consumer, to: loop), acceptsFinished: options.acceptsFinished)
-                consumer.onEvent = { [weak member] event in member?.handleEvent(event) }
-                consumer.start()
-                continuation.resume(returning: member)
-            }
+        return await loop.value { [self, settings] done in
+            let consumer = ShareConsumer(client.value, settings)
+            let member = ShareMember(self, Confined(consumer, to: loop), acceptsFinished: options.acceptsFinished)
+            consumer.onEvent = { [weak member] event in member?.handleEvent(event) }
+            consumer.start()
+            done(member)
         }
     }
 }
@@ -120,19 +116,13 @@ public final class ShareMember: AsyncSequence, Sendable {
     /// Sends all acknowledgements, and waits until the brokers have stored them. Throws if one has not: then a member gets the
     /// record again.
     public func commit() async throws(ClusterError) {
-        let (consumer, loop) = (consumer, cluster.loop)
-        let result: Result<Void, ClientError> = await withCheckedContinuation { continuation in
-            loop.post { consumer.value.commit { continuation.resume(returning: $0) } }
-        }
-        if case .failure(let error) = result { throw ClusterError(error) }
+        try await cluster.loop.result { [consumer] done in consumer.value.commit(completion: done) }
     }
 
     /// Sends the acknowledgements, releases all other records and leaves the group.
     public func close() async {
         let (consumer, loop) = (consumer, cluster.loop)
-        await withCheckedContinuation { (continuation: CheckedContinuation<Void, Never>) in
-            loop.post { consumer.value.close(deadline: loop.now + .seconds(10)) { _ in continuation.resume() } }
-        }
+        await loop.value { done in consumer.value.close(deadline: loop.now + .seconds(10)) { _ in done(()) } }
         inbox.end(dropsRest: true)
         unread.withLock { $0 = [] }
     }

@@ -32,15 +32,12 @@ final class Subscription: Sendable {
     static func begin(
         _ cluster: Cluster, _ settings: ConsumerSettings, _ assignment: [Assignment]
     ) async -> Subscription {
-        let client = cluster.client
-        return await withCheckedContinuation { continuation in
-            cluster.loop.post {
-                let consumer = Consumer(client.value, settings)
-                let subscription = Subscription(cluster, Confined(consumer, to: cluster.loop), assignment)
-                consumer.onEvent = { [weak subscription] event in subscription?.handleEvent(event) }
-                for item in assignment { consumer.assign(item.partition, from: item.from, stop: item.stop) }
-                continuation.resume(returning: subscription)
-            }
+        await cluster.loop.value { done in
+            let consumer = Consumer(cluster.client.value, settings)
+            let subscription = Subscription(cluster, Confined(consumer, to: cluster.loop), assignment)
+            consumer.onEvent = { [weak subscription] event in subscription?.handleEvent(event) }
+            for item in assignment { consumer.assign(item.partition, from: item.from, stop: item.stop) }
+            done(subscription)
         }
     }
 

@@ -18,12 +18,7 @@ extension Cluster {
         settings.acks = -1
         settings.transactionalId = transactionalId
         settings.transactionTimeout = timeout
-        let chosen = settings
-        let (client, loop) = (client, loop)
-        let producer: Confined<Producer> = await withCheckedContinuation { continuation in
-            loop.post { continuation.resume(returning: Confined(Producer(client.value, chosen), to: loop)) }
-        }
-        let made = TransactionalProducer(self, producer)
+        let made = TransactionalProducer(self, await makeProducer(settings))
         try await made.run { producer, deadline, done in producer.beginTransactions(deadline: deadline, completion: done) }
         return made
     }
@@ -68,15 +63,11 @@ public final class TransactionalProducer: Sendable {
     }
 
     func run(_ body: @escaping @Sendable (Producer, Instant, @escaping ResultHandler<Void>) -> Void) async throws(ClusterError) {
-        let producer = producer
-        let result: Result<Void, ClientError> = await withCheckedContinuation { continuation in
-            cluster.loop.post {
-                // The records of a transaction may take as long as their delivery.
-                let deadline = producer.value.client.loop.now + producer.value.settings.deliveryTimeout
-                body(producer.value, deadline) { continuation.resume(returning: $0) }
-            }
+        try await cluster.loop.result { [producer] done in
+            // The records of a transaction may take as long as their delivery.
+            let deadline = producer.value.client.loop.now + producer.value.settings.deliveryTimeout
+            body(producer.value, deadline, done)
         }
-        if case .failure(let error) = result { throw ClusterError(error) }
     }
 }
 

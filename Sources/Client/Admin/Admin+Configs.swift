@@ -147,6 +147,11 @@ package struct ConfigChange: Hashable, Sendable {
 }
 
 extension Admin {
+    /// Splits the owners of configurations into parts that one request may name.
+    package static func parts<Owner>(of owners: [Owner]) -> [[Owner]] {
+        stride(from: 0, to: owners.count, by: 500).map { Array(owners[$0...].prefix(500)) }
+    }
+
     /// Returns the entry `key` of several topics or groups by their names. Those without a value are left out.
     package func configs(_ owners: [ConfigResource], key: String, completion: @escaping ResultHandler<[String: String]>) {
         configs(owners, keys: [key]) { result in

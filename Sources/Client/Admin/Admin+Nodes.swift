@@ -18,6 +18,11 @@ package struct NodeInfo: Hashable, Sendable {
     }
 }
 
+extension [NodeInfo] {
+    /// The brokers that are not fenced.
+    package var alive: [NodeId] { filter { !$0.isFenced }.map(\.broker.id) }
+}
+
 /// How the controller elects a leader (KIP-460).
 package enum ElectionType: Int8, Sendable {
     /// The first replica becomes the leader if it is in sync.

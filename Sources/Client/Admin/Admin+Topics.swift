@@ -98,6 +98,11 @@ extension Admin {
         }
     }
 
+    /// Returns a topic as soon as each of its partitions has a leader. Fails if it does not exist.
+    package func topic(_ name: String, completion: @escaping ResultHandler<TopicInfo>) {
+        client.topic(name, deadline: deadline, completion: completion)
+    }
+
     /// Returns topics in the order of `names`. A topic that does not exist has an `error`.
     package func describeTopics(_ names: [String], completion: @escaping ResultHandler<[TopicInfo]>) {
         let client = client

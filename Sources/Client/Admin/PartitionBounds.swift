@@ -10,11 +10,18 @@ package struct PartitionBounds: Hashable, Sendable {
     package init(start: Offset, end: Offset) { (self.start, self.end) = (start, end) }
 }
 
+extension [TopicPartition] {
+    /// Pairs each partition with each of `specs`.
+    package func with(_ specs: [OffsetSpec]) -> [(TopicPartition, OffsetSpec)] {
+        flatMap { partition in specs.map { (partition, $0) } }
+    }
+}
+
 extension WaitingClient {
     /// Partitions that do not exist, or that must not be seen, are left out.
     package func bounds(of partitions: [TopicPartition]) throws(ClientError) -> [TopicPartition: PartitionBounds] {
         guard !partitions.isEmpty else { return [:] }
-        let found = try offsets(partitions.flatMap { [($0, OffsetSpec.start), ($0, OffsetSpec.end)] })
+        let found = try offsets(partitions.with([.start, .end]))
         var bounds: [TopicPartition: PartitionBounds] = [:]
         for (start, end) in zip(found.filter { $0.spec == .start }, found.filter { $0.spec == .end }) {
             guard start.error == nil, end.error == nil, start.partition == end.partition else { continue }
@@ -23,7 +30,20 @@ extension WaitingClient {
         return bounds
     }
 
-    package func offsets(_ specs: [(TopicPartition, OffsetSpec)]) throws(ClientError) -> [FoundOffset] {
-        try ask { $0.listOffsets(specs, readsCommitted: false, completion: $1) }
+    package func offsets(_ specs: [(TopicPartition, OffsetSpec)], readsCommitted: Bool = false) throws(ClientError) -> [FoundOffset]
+    {
+        try ask { $0.listOffsets(specs, readsCommitted: readsCommitted, completion: $1) }
+    }
+
+    /// Returns the offset for each of `specs`. Throws the first error of a partition.
+    package func offsetsByPartition(
+        _ specs: [(TopicPartition, OffsetSpec)], readsCommitted: Bool = false
+    ) throws(ClientError) -> [TopicPartition: [OffsetSpec: Offset]] {
+        var found: [TopicPartition: [OffsetSpec: Offset]] = [:]
+        for item in try offsets(specs, readsCommitted: readsCommitted) {
+            if let error = item.error { throw error }
+            found[item.partition, default: [:]][item.spec] = item.offset
+        }
+        return found
     }
 }

@@ -22,8 +22,7 @@ package struct RetentionLoss: Hashable, Sendable {
     /// The loss in words, behind `deletes`.
     package var text: String {
         guard unknownCount > 0 else { return knownText }
-        let unknown =
-            "an unknown number of records in \(unknownCount) partition\(unknownCount == 1 ? "" : "s") that cannot be measured now"
+        let unknown = "an unknown number of records in \(counted(unknownCount, "partition")) that cannot be measured now"
         return records > 0 ? "\(knownText), and \(unknown)," : unknown
     }
 
@@ -91,13 +90,10 @@ extension WaitingClient {
         }
         let topics: [TopicInfo] = try ask { $0.listTopics(completion: $1) }
         var found: [Retention: [String]] = [:]
-        for start in stride(from: 0, to: topics.count, by: 500) {
-            let part = topics[start..<min(start + 500, topics.count)].map { ConfigResource.topic($0.name) }
+        for part in Admin.parts(of: topics.map { ConfigResource.topic($0.name) }) {
             let settings: [String: [ConfigEntry]] = try ask { $0.configs(part, keys: Retention.keys.sorted(), completion: $1) }
             for (topic, entries) in settings {
-                let own = Dictionary(
-                    entries.compactMap { entry in entry.sourceName == "topic" ? entry.value.map { (entry.name, $0) } : nil }
-                ) { first, _ in first }
+                let own = entries.filter { $0.sourceName == "topic" }.values
                 let retention = Retention(own, defaults: next)
                 if retention.isShorter(than: Retention(own, defaults: present)) { found[retention, default: []].append(topic) }
             }
@@ -113,8 +109,7 @@ extension WaitingClient {
     }
 
     private func values(of resource: ConfigResource) throws(ClientError) -> [String: String] {
-        let entries: [ConfigEntry] = try ask { $0.describeConfigs(resource, completion: $1) }
-        return Dictionary(entries.compactMap { entry in entry.value.map { (entry.name, $0) } }) { first, _ in first }
+        try ask { $0.describeConfigs(resource, completion: $1) }.values
     }
 
     /// The values after the changes. A setting that is removed has that of the brokers.
@@ -132,18 +127,21 @@ extension WaitingClient {
 
     private func loss(of topics: [String], by retention: Retention, _ now: Timestamp) throws(ClientError) -> RetentionLoss {
         let described: [TopicInfo] = try ask { $0.describeTopics(topics, completion: $1) }
-        let partitions = described.flatMap { topic in topic.partitions.map { TopicPartition(topic.name, $0.partition) } }
+        let partitions = described.flatMap(\.topicPartitions)
         // Brokers look for old records every five minutes by default. What will be too old then goes, too.
         let nextCheck = now.milliseconds + 300_000
         let oldest = retention.time.map { Timestamp(milliseconds: max(0, nextCheck - $0)) }
-        var found = try offsets([.start, .end], of: partitions)
+        var found = try offsets(partitions.with([.start, .end]))
         // A search by time waits for the bucket, and old brokers know no local start. Neither may stop the change.
         let others: [OffsetSpec] = (oldest.map { [.time($0)] } ?? []) + (retention.bytes == nil ? [] : [.localStart])
-        for spec in others { found += (try? offsets([spec], of: partitions, timeout: .seconds(10))) ?? [] }
+        for spec in others {
+            let result = call(within: .seconds(10)) {
+                $0.listOffsets(partitions.with([spec]), readsCommitted: false, completion: $1)
+            }
+            found += (try? result.get()) ?? []
+        }
         let sizes: [ReplicaSize] =
-            retention.bytes == nil
-            ? []
-            : call { Admin($0, timeout: .seconds(5)).sizes(of: described, completion: $1) }
+            retention.bytes == nil ? [] : call(within: .seconds(5)) { $0.sizes(of: described, completion: $1) }
         let offsets = Dictionary(grouping: found.filter { $0.error == nil }, by: \.partition)
         let bytes = Dictionary(sizes.map { ($0.partition, $0.bytes) }) { first, _ in first }
         var loss = RetentionLoss()
@@ -169,14 +167,6 @@ extension WaitingClient {
             if lost > 0 { loss.topics.insert(partition.topic) }
         }
         return loss
-    }
-
-    private func offsets(
-        _ specs: [OffsetSpec], of partitions: [TopicPartition], timeout: Duration? = nil
-    ) throws(ClientError) -> [FoundOffset] {
-        let requested = partitions.flatMap { partition in specs.map { (partition, $0) } }
-        guard let timeout else { return try ask { $0.listOffsets(requested, readsCommitted: false, completion: $1) } }
-        return try call { Admin($0, timeout: timeout).listOffsets(requested, readsCommitted: false, completion: $1) }.get()
     }
 }
 

@@ -12,7 +12,7 @@ import Environment
 /// A consumer without a group.
 package final class Consumer {
     /// An event for the owner of the consumer, inside the client's event loop.
-    package enum Event {
+    package enum Event: Sendable {
         /// Batches with at least one new offset. The owner must `release` them after use.
         case records(FetchedRecords)
         /// The position has reached the end of the partition. Sent again only after more records or a seek.

@@ -2,6 +2,7 @@
 
 package import Basics
 import Environment
+import Records
 
 package struct DeadLetterTopic: Sendable {
     package struct Partition: Sendable {
@@ -66,25 +67,30 @@ package struct DeadLetterTopic: Sendable {
     package var waitingCount: Int64 { partitions.reduce(0) { $0 + $1.waitingCount } }
     package var redrivenCount: Int64 { partitions.reduce(0) { $0 + max(0, $1.end - $1.start) - $1.waitingCount } }
 
-    /// The present state of the topic.
-    func refreshed(_ client: any WaitingClient) throws(ClientError) -> DeadLetterTopic { try DeadLetterTopic(name, client) }
+    /// The oldest dead letters that were not brought back, `countMax` of them at most.
+    package func waitingLetters(atMost countMax: Int, _ client: some WaitingClient) throws -> [DeadLetter] {
+        var reader = RangeReader(client, partitions.map(\.waiting))
+        var letters: [DeadLetter] = []
+        while letters.count < countMax, let next = try reader.next() {
+            let place = partitions.first { $0.partition == next.partition }
+            let waiting = next.records.filter { place?.isReturned($0.offset) != true }
+            letters += waiting.prefix(countMax - letters.count).map { DeadLetter($0, in: next.partition) }
+        }
+        return letters
+    }
 
     package init(_ name: String, _ client: some WaitingClient) throws(ClientError) {
         self.name = name
-        let info: TopicInfo = try client.ask { admin, done in admin.client.topic(name, deadline: admin.deadline, completion: done) }
-        let all = info.partitions.map { TopicPartition(name, $0.partition) }
-        let specs = all.flatMap { [($0, OffsetSpec.start), ($0, OffsetSpec.end)] }
-        let offsets: [FoundOffset] = try client.ask { $0.listOffsets(specs, readsCommitted: true, completion: $1) }
-        if let error = offsets.lazy.compactMap(\.error).first { throw error }
-        let link = client.link(toGroup: RedriveGroup.name(of: name))
-        defer { link.confinement.post { link.value.close() } }
+        let info: TopicInfo = try client.ask { $0.topic(name, completion: $1) }
+        let all = info.topicPartitions
+        let offsets = try client.offsetsByPartition(all.with([.start, .end]), readsCommitted: true)
+        let link = client.link(to: RedriveGroup.name(of: name))
+        defer { link.close() }
         let committed: [CommittedOffset] = try client.ask {
             $0.fetchOffsets(link.value, partitions: nil, requireStable: true, completion: $1)
         }
         partitions = all.map { partition in
-            func offset(_ spec: OffsetSpec) -> Offset {
-                offsets.first { $0.partition == partition && $0.spec == spec }?.offset ?? .zero
-            }
+            func offset(_ spec: OffsetSpec) -> Offset { offsets[partition]?[spec] ?? .zero }
             let mark = committed.first { $0.partition == partition }
             let redriven = mark?.offset ?? .zero
             return Partition(
@@ -102,13 +108,6 @@ extension ListedGroup {
 extension DescribedGroup {
     /// The dead-letter topic whose marks the group has; nil for groups of consumers.
     package var markedTopic: String? { protocolType.isEmpty && members.isEmpty ? RedriveGroup.topic(of: id) : nil }
-}
-
-extension WaitingClient {
-    /// Makes a client of a group's coordinator. The caller must close it.
-    func link(toGroup group: String) -> Confined<CoordinatorClient> {
-        call { client, done in done(Confined(CoordinatorClient(client, key: group), to: client.loop)) }
-    }
 }
 
 /// The dead letters that were brought back one by one, as the metadata of the committed offset have them: `returned:` and their

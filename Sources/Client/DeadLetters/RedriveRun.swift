@@ -47,7 +47,7 @@ package struct RedriveRun {
         let writer = isExecuted ? try RedriveWriter(client, topic) : nil
         defer { writer?.close() }
         // The writer has ended what others had begun, so the marks cannot change any more without an error here.
-        if isExecuted { topic = try topic.refreshed(client) }
+        if isExecuted { topic = try DeadLetterTopic(topic.name, client) }
         let ranges = topic.partitions.map { $0.waiting(atMost: countMax) }.filter { $0.from < $0.to }
         guard !ranges.isEmpty else { return true }
         var reader = RangeReader(client, ranges)
@@ -82,7 +82,7 @@ package struct RedriveRun {
     package mutating func bringBack(_ letter: DeadLetter, isRepeated: Bool) throws -> Delivery? {
         let writer = try RedriveWriter(client, topic)
         defer { writer.close() }
-        topic = try topic.refreshed(client)
+        topic = try DeadLetterTopic(topic.name, client)
         guard let index = topic.partitions.firstIndex(where: { $0.partition == letter.partition }),
             isRepeated || !topic.partitions[index].isReturned(letter.record.offset), let record = try original(of: letter)
         else { return nil }
@@ -113,7 +113,7 @@ package struct RedriveRun {
         if let known = topics[topic] { return known }
         let info: TopicInfo
         do throws(ClientError) {
-            info = try client.ask { admin, done in admin.client.topic(topic, deadline: admin.deadline, completion: done) }
+            info = try client.ask { $0.topic(topic, completion: $1) }
         } catch .refused(.unknownTopicOrPartition, _) {
             throw Problem.missingTopic(letter, topic)
         }
@@ -136,26 +136,22 @@ private struct RedriveWriter {
 
     init(_ client: any WaitingClient, _ topic: DeadLetterTopic) throws(ClientError) {
         self.client = client
-        link = client.link(toGroup: topic.redriveGroup)
+        link = client.link(to: topic.redriveGroup)
         var settings = ProducerSettings()
         settings.transactionalId = topic.redriveGroup
         settings.bufferBytes = .max
         let chosen = settings
         let producer = client.call { client, done in done(Confined(Producer(client, chosen), to: client.loop)) }
         self.producer = producer
-        let result: Result<Bool, ClientError> = client.result { admin, done in
-            producer.value.beginTransactions(deadline: admin.deadline) { done($0.map { true }) }
-        }
+        let result = client.result { producer.value.beginTransactions(deadline: $0.deadline, completion: $1) }
         guard case .failure(let error) = result else { return }
         close()
         throw error
     }
 
     func close() {
-        link.confinement.post { [link, producer] in
-            link.value.close()
-            producer.value.close()
-        }
+        link.close()
+        producer.confinement.post { [producer] in producer.value.close() }
     }
 
     /// Writes the records with the marks of their dead letters. Returns where the last one lies.
@@ -175,9 +171,7 @@ private struct RedriveWriter {
             }
         }
         guard case .failure(let error) = result else { return try result.get() }
-        let _: Result<Bool, ClientError> = client.result { admin, done in
-            producer.value.abortTransaction(deadline: admin.deadline) { done($0.map { true }) }
-        }
+        _ = client.result { producer.value.abortTransaction(deadline: $0.deadline, completion: $1) }
         throw error
     }
 }

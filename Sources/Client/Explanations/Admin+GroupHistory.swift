@@ -55,8 +55,13 @@ package struct GroupHistory: Hashable, Sendable {
 }
 
 extension Admin {
-    /// The configuration key that pauses a group until a time in milliseconds since 1970. -1 resumes it.
+    /// The configuration key that pauses a group until a time in milliseconds since 1970. -1 pauses it without an end.
     package static let pauseKey = "martlet.paused.until.ms"
+
+    /// Sets the end of a group's pause, as `pauseKey` has it. Nil resumes the group.
+    package func setPause(of group: String, _ end: String?, completion: @escaping ResultHandler<Void>) {
+        alterConfigs(.group(group), [ConfigChange(Admin.pauseKey, end == nil ? .delete : .set, end)], completion: completion)
+    }
 
     /// Returns the recent history of a group from its coordinator. Coordinators of Apache Kafka return an error.
     package func groupHistory(_ link: CoordinatorClient, completion: @escaping ResultHandler<GroupHistory>) {

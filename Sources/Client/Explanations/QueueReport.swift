@@ -7,8 +7,6 @@ package struct QueueReport: Sendable {
     /// What the names of the topic and the group of a queue begin with, if `martlet queue` has made it.
     package static let prefix = "queue."
     private static let queueKey = "martlet.queue"
-    /// Queues that one request names.
-    private static let requestMax = 500
 
     package let topic: String
     /// Nil while the queue has no leader that responds.
@@ -30,7 +28,7 @@ package struct QueueReport: Sendable {
             if let topics { admin.describeTopics(topics, completion: done) } else { admin.listTopics(completion: done) }
         }
         var queues: [TopicInfo] = []
-        for part in parts(of: known.filter { !$0.isInternal && $0.partitions.count == 1 }) {
+        for part in Admin.parts(of: known.filter { !$0.isInternal && $0.partitions.count == 1 }) {
             let values: [String: String] = try client.ask {
                 $0.configs(part.map { .topic($0.name) }, key: queueKey, completion: $1)
             }
@@ -42,11 +40,11 @@ package struct QueueReport: Sendable {
     /// Asks the leaders of `queues`, a few requests for many of them.
     package static func all(_ queues: [TopicInfo], _ client: some WaitingClient) throws(ClientError) -> [QueueReport] {
         var reports: [QueueReport] = []
-        for part in parts(of: queues) {
+        for part in Admin.parts(of: queues) {
             let records = try records(of: part, client)
             // Whoever must not see the group or the dead letters sees the rest.
-            let letters: [String: String]? = try? client.ask { admin, done in
-                admin.configs(part.map { .group($0.name) }, key: DeadLetterTopic.nameKey, completion: done)
+            let letters: [String: String]? = try? client.ask {
+                $0.configs(part.map { .group($0.name) }, key: DeadLetterTopic.nameKey, completion: $1)
             }
             let names = Set((letters ?? [:]).values.filter { !$0.isEmpty })
             let dead = deadCounts(names.sorted(), client)
@@ -89,8 +87,7 @@ package struct QueueReport: Sendable {
         guard !topics.isEmpty, let known: [TopicInfo] = try? client.ask({ $0.describeTopics(topics, completion: $1) }) else {
             return [:]
         }
-        var counts = lengths(
-            of: known.flatMap { topic in topic.partitions.map { TopicPartition(topic.name, $0.partition) } }, client)
+        var counts = lengths(of: known.flatMap(\.topicPartitions), client)
         for (topic, count) in counts where count > 0 {
             counts[topic] = (try? DeadLetterTopic(topic, client))?.waitingCount ?? count
         }
@@ -100,15 +97,10 @@ package struct QueueReport: Sendable {
     /// The number of offsets in the logs, by topic.
     private static func lengths(of partitions: [TopicPartition], _ client: some WaitingClient) -> [String: Int64] {
         guard !partitions.isEmpty else { return [:] }
-        let specs = partitions.flatMap { [($0, OffsetSpec.start), ($0, OffsetSpec.end)] }
-        let offsets: [FoundOffset] = (try? client.ask { $0.listOffsets(specs, readsCommitted: true, completion: $1) }) ?? []
+        let offsets = (try? client.offsets(partitions.with([.start, .end]), readsCommitted: true)) ?? []
         var lengths: [String: Int64] = [:]
         for found in offsets { lengths[found.partition.topic, default: 0] += found.offset.rawValue * (found.spec == .end ? 1 : -1) }
         for found in offsets where found.error != nil { lengths[found.partition.topic] = nil }
         return lengths.mapValues { max(0, $0) }
-    }
-
-    private static func parts(of topics: [TopicInfo]) -> [[TopicInfo]] {
-        stride(from: 0, to: topics.count, by: requestMax).map { Array(topics[$0..<min($0 + requestMax, topics.count)]) }
     }
 }

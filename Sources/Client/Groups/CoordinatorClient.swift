@@ -14,7 +14,7 @@ package import WireProtocol
 
 /// Sends requests to the coordinator of a group, or of a transactional id.
 package final class CoordinatorClient {
-    package enum Kind: Int8 { case group, transactions }
+    package enum Kind: Int8, Sendable { case group, transactions }
 
     private let client: ClusterClient
     private let kind: Kind

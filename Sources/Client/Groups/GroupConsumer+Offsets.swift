@@ -142,7 +142,7 @@ extension GroupConsumer {
 
     /// Makes the offsets of all processed records part of the transaction of `producer`. They stay uncommitted here: if the
     /// transaction is aborted, the next one must have them again.
-    package func commit(in producer: Producer, completion: @escaping TransactionHandler) {
+    package func commit(in producer: Producer, completion: @escaping ResultHandler<Void>) {
         let offsets = uncommitted()
         inTransaction.merge(offsets) { _, last in last }
         transactionalProducer = producer

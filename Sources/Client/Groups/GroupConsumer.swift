@@ -14,7 +14,7 @@ import WireProtocol
 /// A consumer in a group.
 package final class GroupConsumer {
     /// An event for the owner of the consumer, inside the client's event loop.
-    package enum Event {
+    package enum Event: Sendable {
         /// Batches to process. The owner must `release` them afterwards.
         case records(FetchedRecords)
         /// The reader has reached the end of the partition.

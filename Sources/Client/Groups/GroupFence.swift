@@ -50,11 +50,7 @@ package struct GroupFence {
             let awaited = history.members.filter(\.value.isAwaited).keys.sorted()
             let late = time >= waitLimit ? awaited : time >= GroupFence.hangingLimit ? awaited.filter(hanging.contains) : []
             if !late.isEmpty {
-                let _: Bool = try client.ask { admin, done in
-                    admin.removeMembers(link.value, late, reason: GroupFence.removalReason) {
-                        done($0.map { true })
-                    }
-                }
+                try client.ask { $0.removeMembers(link.value, late, reason: GroupFence.removalReason, completion: $1) }
                 removed += late
             }
             client.call { client, done in _ = client.loop.schedule(at: client.loop.now + .milliseconds(100)) { done(()) } }

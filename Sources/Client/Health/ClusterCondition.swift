@@ -32,10 +32,10 @@ package struct ClusterCondition: Sendable {
     /// Asks all brokers. The number of requests does not depend on that of topics.
     package init(_ client: some WaitingClient) throws(ClientError) {
         let nodes: [NodeInfo] = try client.ask { $0.describeNodes(completion: $1) }
-        let alive = nodes.filter { !$0.isFenced }.map(\.broker.id)
+        let alive = nodes.alive
         // Both at once: without a leader of the quorum the second one takes its time.
-        let (reports, quorum): ([NodeReport], Result<QuorumDescription, ClientError>) = client.call { client, done in
-            let admin = Admin(client, timeout: .seconds(5))
+        let (reports, quorum): ([NodeReport], Result<QuorumDescription, ClientError>) = client.call(within: .seconds(5)) {
+            admin, done in
             var reports: [NodeReport]?
             var quorum: Result<QuorumDescription, ClientError>?
             func finish() { if let reports, let quorum { done((reports, quorum)) } }

@@ -85,10 +85,9 @@ extension WaitingClient {
     /// Returns the age of the first record at or after each offset; nil if only markers of transactions follow. Partitions that could
     /// not be read, and records without a timestamp, are left out.
     package func ages(of offsets: [(partition: TopicPartition, offset: Offset)]) -> [TopicPartition: Duration?] {
-        let timeout = min(timeout, .seconds(5))
-        return call { client, done in
-            Admin(client, timeout: timeout).recordTimes(offsets) { times in
-                let now = client.environment.clock.wallClock
+        call(within: min(timeout, .seconds(5))) { admin, done in
+            admin.recordTimes(offsets) { times in
+                let now = admin.client.environment.clock.wallClock
                 done(
                     times.filter { $0.value.map { $0.milliseconds >= 0 } ?? true }.mapValues { time in
                         time.map { .milliseconds(max(0, now.milliseconds - $0.milliseconds)) }

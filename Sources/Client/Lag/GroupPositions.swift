@@ -35,7 +35,9 @@ package struct GroupPositions: Sendable {
         positions = [:]
         let isWanted = { (topic: String) in topics.isEmpty || topics.contains(topic) }
         let names = group.topics(withOffsets: Set(offsets.keys.map(\.topic)), history).filter(isWanted).sorted()
-        let partitions = Set(offsets.keys.filter { isWanted($0.topic) }).union(try client.partitions(of: names))
+        // Topics that do not exist or must not be seen have no partitions.
+        let described: [TopicInfo] = names.isEmpty ? [] : try client.ask { $0.describeTopics(names, completion: $1) }
+        let partitions = Set(offsets.keys.filter { isWanted($0.topic) }).union(described.flatMap(\.topicPartitions))
         let bounds = try client.bounds(of: partitions.sorted())
         for partition in partitions {
             guard let bounds = bounds[partition] else { continue }
@@ -52,14 +54,5 @@ extension DescribedGroup {
         let subscribed = members.flatMap { $0.subscription + $0.assigned.map(\.topic) }
         // The coordinator remembers what members have read that left before their first commit.
         return committed.union(subscribed).union((history?.progress ?? [:]).keys.map(\.topic))
-    }
-}
-
-extension WaitingClient {
-    /// Returns all partitions of topics. Those that do not exist or must not be seen have none.
-    fileprivate func partitions(of topics: [String]) throws(ClientError) -> [TopicPartition] {
-        guard !topics.isEmpty else { return [] }
-        let found: [TopicInfo] = try ask { $0.describeTopics(topics, completion: $1) }
-        return found.flatMap { topic in topic.partitions.map { TopicPartition(topic.name, $0.partition) } }
     }
 }

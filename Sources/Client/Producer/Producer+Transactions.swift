@@ -43,16 +43,13 @@ final class ProducerTransaction {
     private static let fencing: Set<ErrorCode> = [.invalidProducerEpoch, .producerFenced, .invalidProducerIdMapping]
 }
 
-/// Gets the result of an operation on transactions.
-package typealias TransactionHandler = ResultHandler<Void>
-
 extension Producer {
     private static let fenced = ClientError.refused(.producerFenced, "another producer has the same transactional id now")
 
     // MARK: Identity
 
     /// Takes over the transactional id: older producers with it are fenced, and their open transaction is aborted.
-    package func beginTransactions(deadline: Instant, completion: @escaping TransactionHandler) {
+    package func beginTransactions(deadline: Instant, completion: @escaping ResultHandler<Void>) {
         guard let transaction, let id = settings.transactionalId else {
             return loop.runNext { completion(.failure(.invalid("the producer has no transactional id"))) }
         }
@@ -114,7 +111,7 @@ extension Producer {
 
     /// Commits the transaction when all its records are stored. If that fails, the caller must abort the transaction, and check
     /// `mayBeCommitted`.
-    package func commitTransaction(deadline: Instant, completion: @escaping TransactionHandler) {
+    package func commitTransaction(deadline: Instant, completion: @escaping ResultHandler<Void>) {
         guard let transaction else { return loop.runNext { completion(.success(())) } }
         flush(until: deadline) { [self] isComplete in
             if !isComplete {
@@ -127,7 +124,7 @@ extension Producer {
     }
 
     /// Aborts the transaction. Records that wait are dropped. If that fails, the producer drops records until an abort succeeds.
-    package func abortTransaction(deadline: Instant, completion: @escaping TransactionHandler) {
+    package func abortTransaction(deadline: Instant, completion: @escaping ResultHandler<Void>) {
         guard let transaction else { return loop.runNext { completion(.success(())) } }
         transaction.isAborting = true
         scheduleDrain()
@@ -155,7 +152,7 @@ extension Producer {
     }
 
     private func end(
-        _ transaction: ProducerTransaction, isCommitted: Bool, _ deadline: Instant, _ completion: @escaping TransactionHandler
+        _ transaction: ProducerTransaction, isCommitted: Bool, _ deadline: Instant, _ completion: @escaping ResultHandler<Void>
     ) {
         guard !transaction.isFenced else { return completion(.failure(Producer.fenced)) }
         guard transaction.isOpen, let current = identity.current else {
@@ -217,7 +214,7 @@ extension Producer {
     package func addOffsets(
         _ offsets: [TopicPartition: Offset], metadata: String = "", of group: CoordinatorClient, member: MemberIdentity?,
         deadline: Instant,
-        completion: @escaping TransactionHandler
+        completion: @escaping ResultHandler<Void>
     ) {
         guard let transaction, let current = identity.current, !transaction.isEnding else {
             let reason = "the producer cannot add offsets: its transaction has not begun, or is ending"
@@ -259,7 +256,7 @@ extension Producer {
 
     private func send(
         _ request: TxnOffsetCommitRequest, to group: CoordinatorClient, _ deadline: Instant,
-        completion: @escaping TransactionHandler
+        completion: @escaping ResultHandler<Void>
     ) {
         let code = { (response: TxnOffsetCommitResponse) in
             response.topics.lazy.flatMap(\.partitions).first { $0.errorCode.isError }?.errorCode ?? .none

@@ -14,7 +14,7 @@ import WireProtocol
 /// A consumer in a share group.
 package final class ShareConsumer {
     /// An event for the owner of the consumer, inside the client's event loop.
-    package enum Event {
+    package enum Event: Sendable {
         /// Records to process. The owner must acknowledge each of their offsets.
         case records(AcquiredRecords)
         case assigned([TopicPartition])

@@ -70,7 +70,7 @@ struct FoundQueue {
         let byTopic = Dictionary(objects.map { ($0.text(of: "topic"), $0) }) { first, _ in first }
         var queues = logs.map { FoundQueue(log: $0, definition: byTopic[$0.name]) }.filter { wanted == nil || $0.host == wanted }
         let counted = queues.compactMap(\.log)
-        let reports = try session.value(Result { () throws(ClientError) in try QueueReport.all(counted, session) })
+        let reports = try Failure.wrapping { try QueueReport.all(counted, session) }
         for (index, report) in reports.enumerated() { queues[index].report = report }
         let topics = Set(counted.map(\.name))
         queues += objects.filter { !topics.contains($0.text(of: "topic")) }.map { FoundQueue(log: nil, definition: $0) }
@@ -79,7 +79,7 @@ struct FoundQueue {
 
     mutating func fetchReport(_ session: Session) throws {
         guard let log else { return }
-        report = try session.value(Result { () throws(ClientError) in try QueueReport.all([log], session) }).first
+        report = try Failure.wrapping { try QueueReport.all([log], session) }.first
     }
 
     /// Adds the definition to a queue that was found by its log, if the user may see it.
@@ -91,7 +91,7 @@ struct FoundQueue {
 
     private static func logs(among topics: [String]?, _ session: Session) throws -> [TopicInfo] {
         guard topics != [] else { return [] }
-        return try session.value(Result { () throws(ClientError) in try QueueReport.queues(among: topics, session) })
+        return try Failure.wrapping { try QueueReport.queues(among: topics, session) }
     }
 
     /// Returns nil if the broker refuses: for lack of a right on the cluster, or since it has no management API.

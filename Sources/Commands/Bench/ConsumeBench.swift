@@ -22,18 +22,13 @@ struct ConsumeBench {
     }
 
     func run() throws -> Int32 {
-        let name = topic
-        let info: TopicInfo = try session.admin { admin, done in
-            admin.client.topic(name, deadline: admin.deadline, completion: done)
-        }
-        let partitions = info.partitions.map { TopicPartition(name, $0.partition) }
-        let specs = partitions.flatMap { [($0, OffsetSpec.start), ($0, OffsetSpec.end)] }
-        let found: [FoundOffset] = try session.admin { $0.listOffsets(specs, readsCommitted: false, completion: $1) }
-        if let error = found.lazy.compactMap(\.error).first { throw Failure(error) }
+        let partitions = try session.admin { $0.topic(topic, completion: $1) }.topicPartitions
+        let offsets = try Failure.wrapping { try session.offsetsByPartition(partitions.with([.start, .end])) }
         var (positions, ends) = ([(partition: TopicPartition, offset: Offset)](), [TopicPartition: Offset]())
-        for (index, partition) in partitions.enumerated() where found[index * 2].offset < found[index * 2 + 1].offset {
-            positions.append((partition, found[index * 2].offset))
-            ends[partition] = found[index * 2 + 1].offset
+        for partition in partitions {
+            guard let start = offsets[partition]?[.start], let end = offsets[partition]?[.end], start < end else { continue }
+            positions.append((partition, start))
+            ends[partition] = end
         }
         return try read(positions, until: ends)
     }

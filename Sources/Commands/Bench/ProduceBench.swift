@@ -99,11 +99,11 @@ final class ProduceBench {
 
     func run() throws -> Int32 {
         let (name, settings, count, size, throughput) = (topic, settings, count, size, throughput)
-        let _: TopicInfo = try session.admin { admin, done in admin.client.topic(name, deadline: admin.deadline, completion: done) }
+        let _: TopicInfo = try session.admin { $0.topic(name, completion: $1) }
         let reports = WaitingQueue<Progress>()
         let clock = SystemClock()
         let start = clock.now
-        session.post { client in
+        _ = session.make { client in
             let load = Load(Producer(client, settings), name, count: count, size: size, throughput: throughput, reports)
             load.pump()
             load.reportEverySecond()

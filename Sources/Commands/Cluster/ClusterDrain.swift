@@ -122,7 +122,7 @@ enum ClusterDrain {
         try removeVoter(broker, session)
         // Another broker may get the same id later, and must be neither cordoned nor drained.
         for key in [cordonKey, drainKey] { try? alter(broker, ConfigChange(key, .delete, nil), by: .any, session) }
-        let _: Bool = try session.admin { admin, done in admin.unregister(broker) { result in done(result.map { true }) } }
+        try session.admin { $0.unregister(broker, completion: $1) }
         session.printDiagnostic("broker \(broker) was removed from the cluster")
         return 0
     }
@@ -133,9 +133,7 @@ enum ClusterDrain {
     private static func alter(
         _ broker: NodeId, _ change: ConfigChange, by destination: Destination? = nil, _ session: Session
     ) throws {
-        let _: Bool = try session.admin { admin, done in
-            admin.alterConfigs(.broker(broker), [change], by: destination) { done($0.map { true }) }
-        }
+        try session.admin { $0.alterConfigs(.broker(broker), [change], by: destination, completion: $1) }
     }
 
     /// Removes the cordon of an interrupted decommission.

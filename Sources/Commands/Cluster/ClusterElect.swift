@@ -54,7 +54,7 @@ enum ClusterElect {
             guard let topic = state.first(where: { $0.name == parts[0] }) else {
                 throw Failure("topic '\(parts[0])' does not exist", .notFound)
             }
-            guard parts.count == 2 else { return topic.partitions.map { TopicPartition(topic.name, $0.partition) } }
+            guard parts.count == 2 else { return topic.topicPartitions }
             guard let number = Int32(parts[1]), topic[number] != nil else {
                 throw Failure("partition '\(text)' does not exist", .notFound)
             }

@@ -8,15 +8,12 @@ extension Session {
     /// Requests the reports of all `nodes` in parallel. A broker that does not respond within `waitLimit` has a `failure` in its
     /// report.
     func nodeReports(_ nodes: [NodeId], waitLimit: Duration) -> [NodeReport] {
-        let timeout = min(timeout, waitLimit)
-        return call { client, done in
-            Admin(client, timeout: timeout).nodeReports(nodes, completion: done)
-        }
+        call(within: min(timeout, waitLimit)) { $0.nodeReports(nodes, completion: $1) }
     }
 
     /// Returns the records that brokers have lost, as texts for each partition.
     func missingRecords(of topics: [TopicInfo]) -> [TopicPartition: [String]] {
-        let partitions = topics.flatMap { topic in topic.partitions.map { TopicPartition(topic.name, $0.partition) } }
+        let partitions = topics.flatMap(\.topicPartitions)
         let nodes = Set(topics.flatMap(\.partitions).flatMap { $0.replicas.filter($0.isOnline) }).sorted()
         let figures = nodeReports(nodes, waitLimit: .seconds(1)).flatMap(\.values)
         let missing = Dictionary(grouping: figures.filter { $0.name == "martlet_log_missing_records" && $0.value > 0 }) {

@@ -57,8 +57,7 @@ struct ClusterState: Sendable {
 
     /// Returns what is wrong, by this state and the reports of the brokers.
     func condition(_ session: Session, waitLimit: Duration) -> ClusterCondition {
-        let alive = nodes.filter { !$0.isFenced }.map(\.broker.id)
-        let reports = session.nodeReports(alive, waitLimit: waitLimit)
+        let reports = session.nodeReports(nodes.alive, waitLimit: waitLimit)
         return ClusterCondition(nodes: nodes, quorum: described, partitions: missing, reports: reports)
     }
 
@@ -71,8 +70,7 @@ struct ClusterState: Sendable {
 
     /// Returns the brokers that get no new replicas.
     func cordoned(_ session: Session) -> Set<NodeId> {
-        let alive = nodes.filter { !$0.isFenced }.map(\.broker.id)
-        return Set(session.call(within: session.timeout) { $0.cordoned(alive, completion: $1) })
+        Set(session.call(within: session.timeout) { $0.cordoned(nodes.alive, completion: $1) })
     }
 
     var knownReassignments: [OngoingReassignment] {

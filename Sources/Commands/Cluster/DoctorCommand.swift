@@ -66,12 +66,8 @@ struct DoctorChecks {
 
     init(_ session: Session) throws {
         state = try ClusterState(session)
-        let alive = state.nodes.filter { !$0.isFenced }.map(\.broker.id)
-        let entries: [ConfigEntry] =
-            try alive.first.map { node in
-                try session.admin { $0.describeConfigs(.broker(node), completion: $1) }
-            } ?? []
-        settings = Dictionary(entries.compactMap { entry in entry.value.map { (entry.name, $0) } }) { first, _ in first }
+        let first = state.nodes.alive.first
+        settings = try first.map { node in try session.admin { $0.describeConfigs(.broker(node), completion: $1) }.values } ?? [:]
         condition = state.condition(session, waitLimit: .seconds(5))
         hasAuthorizer = !(settings["authorizer.class.name"] ?? "").isEmpty
     }

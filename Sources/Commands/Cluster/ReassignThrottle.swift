@@ -77,7 +77,7 @@ struct ReassignThrottle {
 
     /// Changes a configuration through any broker, since the owner may be stopped.
     private static func alter(_ session: Session, _ resource: ConfigResource, _ changes: [ConfigChange]) throws {
-        let _: Bool = try session.admin { admin, done in admin.alterConfigs(resource, changes, by: .any) { done($0.map { true }) } }
+        try session.admin { $0.alterConfigs(resource, changes, by: .any, completion: $1) }
     }
 
     // MARK: Affected replicas

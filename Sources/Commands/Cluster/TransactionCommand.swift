@@ -148,7 +148,7 @@ package enum TransactionCommand {
                 session.printDiagnostic("\(id.printable) has no open transaction; its state is \(known.state)")
                 return 0
             }
-            let link = session.link(toTransactions: id)
+            let link = session.link(to: id, .transactions)
             try session.admin { $0.fenceProducer(link.value, completion: $1) }
             session.printDiagnostic("the transaction of \(id.printable) is aborted, and its producer is fenced")
             return 0
@@ -173,13 +173,8 @@ package enum TransactionCommand {
 }
 
 extension Session {
-    fileprivate func link(toTransactions id: String) -> Confined<CoordinatorClient> {
-        let loop = loop
-        return call { client, done in done(Confined(CoordinatorClient(client, key: id, .transactions), to: loop)) }
-    }
-
     fileprivate func transaction(_ id: String) throws -> DescribedTransaction {
-        let link = link(toTransactions: id)
+        let link = link(to: id, .transactions)
         return try admin { $0.describeTransaction(link.value, completion: $1) }
     }
 
@@ -192,14 +187,10 @@ extension Session {
     /// Returns the open transactions whose last record is older than `age`, and that their coordinator does not know or has
     /// ended.
     fileprivate func hangingTransactions(in topics: [String], age: Duration) throws -> [OpenTransaction] {
-        let found: [TopicInfo] = try admin { admin, done in
-            if topics.isEmpty {
-                admin.listTopics(completion: done)
-            } else {
-                admin.describeTopics(topics, completion: done)
-            }
+        let found: [TopicInfo] = try admin {
+            topics.isEmpty ? $0.listTopics(completion: $1) : $0.describeTopics(topics, completion: $1)
         }
-        let partitions = found.flatMap { topic in topic.partitions.map { TopicPartition(topic.name, $0.partition) } }
+        let partitions = found.flatMap(\.topicPartitions)
         let limit = SystemClock().wallClock.milliseconds - age.wholeMilliseconds
         let late = try openTransactions(in: partitions).filter { $0.lastTimestamp.milliseconds <= limit }
         guard !late.isEmpty else { return [] }

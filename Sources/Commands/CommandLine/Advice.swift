@@ -63,10 +63,3 @@ extension Arguments {
         return (positional + options).map { String($0.prefix { $0 != ":" }) }.filter { !$0.isEmpty }
     }
 }
-
-extension Session {
-    fileprivate func topicNames() throws -> [String] {
-        let topics: [TopicInfo] = try admin { $0.listTopics(completion: $1) }
-        return topics.map(\.name)
-    }
-}

@@ -170,16 +170,9 @@ struct Completion {
         else { return [] }
         let names: [String]? =
             switch kind {
-            case .topics:
-                try? session.admin { admin, done in
-                    admin.listTopics() { done($0.map { topics in topics.filter { !$0.isInternal }.map(\.name) }) }
-                }
-            case .groups:
-                try? session.admin { admin, done in admin.listGroups() { done($0.map { groups in groups.map(\.id) }) } }
-            default:
-                try? session.admin { admin, done in
-                    admin.describeNodes() { done($0.map { nodes in nodes.map { "\($0.broker.id)" } }) }
-                }
+            case .topics: try? session.admin { $0.listTopics(completion: $1) }.filter { !$0.isInternal }.map(\.name)
+            case .groups: try? session.admin { $0.listGroups(completion: $1) }.map(\.id)
+            default: try? session.admin { $0.describeNodes(completion: $1) }.map { "\($0.broker.id)" }
             }
         let plain = (names ?? []).filter { name in
             name.unicodeScalars.allSatisfy {

@@ -85,6 +85,15 @@ extension Failure {
         return failure
     }
 
+    /// Returns the value of `body`, and throws an error of the client as a failure.
+    static func wrapping<Value>(_ body: () throws -> Value) throws -> Value {
+        do {
+            return try body()
+        } catch let error as ClientError {
+            throw Failure(error)
+        }
+    }
+
     static func reading<Value>(_ path: String, _ read: () throws(FileError) -> Value) throws(Failure) -> Value {
         do throws(FileError) {
             return try read()

@@ -105,17 +105,16 @@ final class Session: WaitingClient {
         try value(result(body))
     }
 
-    func value<Value>(_ result: Result<Value, ClientError>) throws -> Value {
-        switch result {
-        case .success(let value): return value
-        case .failure(let error): throw Failure(error)
-        }
+    func value<Value>(_ result: Result<Value, ClientError>) throws -> Value { try result.mapError(Failure.init).get() }
+
+    /// Makes an object with the client inside the event loop.
+    func make<Value>(_ body: @escaping @Sendable (ClusterClient) -> Value) -> Confined<Value> {
+        loop.make { [client] in body(client.value) }
     }
 
-    /// Runs `body` inside the event loop.
-    func post(_ body: @escaping @Sendable (ClusterClient) -> Void) {
-        let client = client
-        loop.post { body(client.value) }
+    /// Blocks the main thread.
+    func wait(_ duration: Duration) {
+        loop.wait { [loop] done in _ = loop.schedule(at: loop.now + duration) { done(()) } }
     }
 
     func printDiagnostic(_ text: String) { if !isQuiet { Diagnostics.print(text) } }

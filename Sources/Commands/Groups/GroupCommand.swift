@@ -144,7 +144,7 @@ package enum GroupCommand {
         try arguments.confirm("Delete \(names.joined(separator: ", ")) with their offsets?\(loss)")
         return try session.each(names) { name in
             let link = session.link(to: name)
-            let _: Bool = try session.admin { admin, done in admin.deleteGroup(link.value) { done($0.map { true }) } }
+            try session.admin { $0.deleteGroup(link.value, completion: $1) }
             session.printDiagnostic("deleted group \(name)")
         }
     }

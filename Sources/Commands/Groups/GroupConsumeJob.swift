@@ -13,12 +13,7 @@ import WireProtocol
 /// A run of `martlet consume` with a group.
 final class GroupConsumeJob {
     private enum Event: Sendable {
-        case records(FetchedRecords)
-        case end(TopicPartition, Offset)
-        case assigned([TopicPartition: Offset])
-        case revoked([TopicPartition], isLost: Bool)
-        case commitFailed(ClientError)
-        case failed(ClientError)
+        case consumer(GroupConsumer.Event)
         /// The member got no partitions for `assignmentTimeout`.
         case unassigned
         /// The time of `--idle` may have passed without a record.
@@ -82,9 +77,7 @@ final class GroupConsumeJob {
         let found: [TopicInfo] = try session.admin { $0.describeTopics(names, completion: $1) }
         for topic in found where topic.error == .unknownTopicOrPartition {
             do {
-                let _: TopicInfo = try session.admin { admin, done in
-                    admin.client.topic(topic.name, deadline: admin.deadline, completion: done)
-                }
+                let _: TopicInfo = try session.admin { $0.topic(topic.name, completion: $1) }
             } catch let failure as Failure where failure.code == .notFound && !stopsAtEnd {
                 session.printDiagnostic("martlet consume: \(failure); waiting until it exists")
             }
@@ -92,45 +85,40 @@ final class GroupConsumeJob {
     }
 
     private func begin() throws {
-        let (settings, events, loop) = (settings, events, session.loop)
-        let made = WaitingQueue<Confined<GroupConsumer>>()
-        session.post { client in
+        let events = events
+        consumer = session.make { [settings] client in
             let consumer = GroupConsumer(client, settings)
-            made.put(Confined(consumer, to: loop))
-            consumer.onEvent = { event in
-                switch event {
-                case .records(let records): events.put(.records(records))
-                case .end(let partition, let offset): events.put(.end(partition, offset))
-                case .assigned(let begun):
-                    events.put(.assigned(Dictionary(begun.map { ($0.partition, $0.offset) }) { first, _ in first }))
-                case .revoked(let partitions, let isLost): events.put(.revoked(partitions, isLost: isLost))
-                case .committed, .revoking: break
-                case .commitFailed(let error): events.put(.commitFailed(error))
-                case .failed(let error): events.put(.failed(error))
-                }
-            }
+            consumer.onEvent = { events.put(.consumer($0)) }
             consumer.start()
+            return consumer
         }
-        consumer = made.takeAll()[0]
         try session.real.onSignal { _ in events.put(.stop) }
     }
 
     private func close() {
         guard let consumer else { return }
         let (loop, timeout) = (session.loop, session.timeout)
-        let closed = WaitingQueue<Bool>()
-        loop.post { consumer.value.close(deadline: loop.now + timeout) { closed.put(true) } }
-        _ = closed.takeAll()
+        loop.wait { done in consumer.value.close(deadline: loop.now + timeout) { done(()) } }
     }
 
     /// Handles an event. Returns true if the command must end.
     private func handle(_ event: Event) throws -> Bool {
         switch event {
+        case .consumer(let event): try handle(event)
+        case .unassigned: !hasAssignment
+        case .idle: idle?.isOver() ?? false
+        case .stop: true
+        }
+    }
+
+    private func handle(_ event: GroupConsumer.Event) throws -> Bool {
+        switch event {
         case .records(let records): return try print(records)
         case .end(let partition, _):
             unfinished.remove(partition)
             if !stopsAtEnd { printWaiting() }
-        case .assigned(let offsets):
+        case .assigned(let begun):
+            let offsets = Dictionary(begun.map { ($0.partition, $0.offset) }) { first, _ in first }
             unfinished.formUnion(offsets.keys)
             if offsets.isEmpty { awaitAssignment() } else { hasAssignment = true }
             let names = offsets.sorted { $0.key < $1.key }.map { "\("\($0.key)".printable) at \($0.value)" }
@@ -143,9 +131,7 @@ final class GroupConsumeJob {
         case .failed(let error):
             try printer.output.flush()
             throw Failure(error)
-        case .unassigned: return !hasAssignment
-        case .idle: return idle?.isOver() ?? false
-        case .stop: return true
+        case .committed, .revoking: return false
         }
         return stopsAtEnd && hasAssignment && unfinished.isEmpty
     }

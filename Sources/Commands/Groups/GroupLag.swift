@@ -25,9 +25,7 @@ struct GroupWatch {
 
     /// Returns the current lag, for `topics` only if there are any.
     mutating func fetchLag(topics: [String] = []) throws -> Report {
-        let (link, session) = (link, session)
-        let found = Result { () throws(ClientError) in try GroupLagReport(link, session, topics: topics) }
-        var report = Report(lag: try session.value(found))
+        var report = Report(lag: try Failure.wrapping { try GroupLagReport(link, session, topics: topics) })
         samples.addRates(to: &report.lag.partitions, at: SystemClock().now)
         if report.lag.group.type == "share" { report.shares = try session.shareReport(of: report.lag.group.id) }
         return report
@@ -51,11 +49,5 @@ extension Session {
 
     func shareOffsets(_ link: Confined<CoordinatorClient>) throws -> [ShareOffset] {
         try admin { $0.shareOffsets(link.value, completion: $1) }
-    }
-
-    /// Makes a client of the group's coordinator.
-    func link(to group: String) -> Confined<CoordinatorClient> {
-        let loop = loop
-        return call { client, done in done(Confined(CoordinatorClient(client, key: group), to: loop)) }
     }
 }

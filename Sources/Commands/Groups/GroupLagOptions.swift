@@ -65,13 +65,3 @@ enum GroupLagOptions {
         }
     }
 }
-
-extension Session {
-    /// Blocks the main thread.
-    func wait(_ duration: Duration) {
-        let loop = loop
-        let inbox = WaitingQueue<Bool>()
-        loop.post { _ = loop.schedule(at: loop.now + duration) { inbox.put(true) } }
-        _ = inbox.takeAll()
-    }
-}

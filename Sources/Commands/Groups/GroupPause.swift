@@ -42,7 +42,8 @@ enum GroupPause {
                 throw Failure("group '\(name.printable)' does not exist; martlet group list names all groups", .notFound)
             }
             try session.checkPause(of: name)
-            try session.setPause(name, until.map { "\($0.milliseconds)" } ?? "-1")
+            let value = until.map { "\($0.milliseconds)" } ?? "-1"
+            try session.admin { $0.setPause(of: name, value, completion: $1) }
             let end = until.map { "until \(TimeExpression.text($0))" } ?? "until it is resumed"
             session.printDiagnostic("group \(name) is paused \(end)")
         }
@@ -54,7 +55,7 @@ enum GroupPause {
         let session = try Session(arguments)
         for name in names {
             let wasPaused = try !session.pauses(of: [name]).isEmpty
-            try session.setPause(name, nil)
+            try session.admin { $0.setPause(of: name, nil, completion: $1) }
             session.printDiagnostic(wasPaused ? "group \(name) was resumed" : "group \(name) was not paused")
         }
         return 0
@@ -86,12 +87,6 @@ extension Session {
         throw Failure("group '\(group)' is a share group, which cannot be paused; stop its workers instead")
     }
 
-    /// Sets the end of the group's pause in milliseconds since 1970. Nil removes the pause.
-    func setPause(_ group: String, _ value: String?) throws {
-        let change = ConfigChange(Admin.pauseKey, value == nil ? .delete : .set, value)
-        let _: Bool = try admin { admin, done in admin.alterConfigs(.group(group), [change]) { done($0.map { true }) } }
-    }
-
     /// Pauses the group, waits until no member has partitions, and calls `body`. Members that do not revoke theirs within
     /// `waitLimit` are removed from the group.
     func whilePaused<Value>(
@@ -107,7 +102,7 @@ extension Session {
         fence.hanging = Set(((try? watch.fetchLag())?.lag.standstills ?? []).compactMap(\.member?.id))
         printDiagnostic("pausing group \(group) and waiting until its members have revoked their partitions")
         do {
-            try setPause(group, "\(end)")
+            try admin { $0.setPause(of: group, "\(end)", completion: $1) }
             try awaitIdle(group, link, fence)
             let value = try body()
             try endPause(of: group, before)
@@ -127,18 +122,12 @@ extension Session {
 
     /// `before` is the pause that the group had.
     private func endPause(of group: String, _ before: String?) throws {
-        try setPause(group, before)
+        try admin { $0.setPause(of: group, before, completion: $1) }
         printDiagnostic("group \(group) \(before == nil ? "was resumed" : "stays paused, as before")")
     }
 
     private func awaitIdle(_ group: String, _ link: Confined<CoordinatorClient>, _ fence: GroupFence) throws {
-        let outcome: GroupFence.Outcome
-        do throws(ClientError) {
-            outcome = try fence.awaitIdle(self, link)
-        } catch {
-            throw Failure(error)
-        }
-        switch outcome {
+        switch try Failure.wrapping({ try fence.awaitIdle(self, link) }) {
         case .idle(let removed):
             for member in removed {
                 printDiagnostic(

@@ -238,15 +238,7 @@ enum GroupReset {
     ) throws -> [TopicPartition: [OffsetSpec: Offset]] {
         var specs: [OffsetSpec] = [.start, .end]
         if case .spec(let spec) = target, !specs.contains(spec) { specs.append(spec) }
-        let requested = partitions.flatMap { partition in specs.map { (partition, $0) } }
-        guard !requested.isEmpty else { return [:] }
-        let found: [FoundOffset] = try session.admin { $0.listOffsets(requested, readsCommitted: false, completion: $1) }
-        var offsets: [TopicPartition: [OffsetSpec: Offset]] = [:]
-        for item in found {
-            if let error = item.error { throw Failure(error) }
-            offsets[item.partition, default: [:]][item.spec] = item.offset
-        }
-        return offsets
+        return try Failure.wrapping { try session.offsetsByPartition(partitions.with(specs)) }
     }
 
     private static func execute(_ session: Session, _ link: Confined<CoordinatorClient>, _ moves: [Move]) throws {

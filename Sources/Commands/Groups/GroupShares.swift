@@ -76,7 +76,7 @@ extension Session {
         let entries: [ConfigEntry] = try admin { $0.describeConfigs(.group(group), completion: $1) }
         var report = ShareReport()
         report.records = try admin { $0.shareRecords(of: group, completion: $1) }
-        if let name = entries.first(where: { $0.name == DeadLetterTopic.nameKey })?.value, !name.isEmpty {
+        if let name = entries[DeadLetterTopic.nameKey], !name.isEmpty {
             // The brokers make the topic with the first dead letter.
             report.deadLetters = (name, (try? DeadLetterTopic(name, self).waitingCount) ?? 0)
         }
@@ -93,10 +93,7 @@ extension Session {
         }
         guard !new.isEmpty, let known: [TopicInfo] = try? admin({ $0.describeTopics(new, completion: $1) }) else { return [] }
         return known.compactMap { topic in
-            let specs = topic.partitions.flatMap {
-                [(TopicPartition(topic.name, $0.partition), OffsetSpec.start), (TopicPartition(topic.name, $0.partition), .end)]
-            }
-            let found: [FoundOffset] = (try? admin { $0.listOffsets(specs, readsCommitted: false, completion: $1) }) ?? []
+            let found = (try? self.offsets(topic.topicPartitions.with([.start, .end]))) ?? []
             let count = found.reduce(0) { $0 + $1.offset.rawValue * ($1.spec == .end ? 1 : -1) }
             return count > 0 && found.allSatisfy { $0.error == nil } ? (topic.name, count) : nil
         }

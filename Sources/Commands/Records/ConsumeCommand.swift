@@ -85,10 +85,7 @@ package enum ConsumeCommand {
 /// A run of `martlet consume` without a group.
 private final class ConsumeJob {
     private enum Event: Sendable {
-        case records(FetchedRecords)
-        case end(TopicPartition)
-        case reset(TopicPartition, Offset, Offset)
-        case failed(TopicPartition, ClientError)
+        case consumer(Consumer.Event)
         /// The time of `--idle` may have passed without a record.
         case idle
     }
@@ -139,13 +136,9 @@ private final class ConsumeJob {
     // MARK: Start
 
     private func partitions(of name: String) throws -> [TopicPartition] {
-        let found: Result<TopicInfo, ClientError> = session.result { admin, done in
-            admin.client.topic(name, deadline: admin.deadline, completion: done)
-        }
-        if case .failure(.refused(.unknownTopicOrPartition, _)) = found { throw Failure.noTopic(name) }
-        let info = try session.value(found)
+        let info = try session.existingTopic(name)
         let wanted = arguments.all("-p").flatMap { $0.split(separator: ",") }
-        guard !wanted.isEmpty else { return info.partitions.map { TopicPartition(name, $0.partition) } }
+        guard !wanted.isEmpty else { return info.topicPartitions }
         return try wanted.map { text in
             guard let number = Int32(text) else { throw UsageError(description: "-p \(text): expected a partition number") }
             guard info[number] != nil else {
@@ -158,18 +151,8 @@ private final class ConsumeJob {
     /// Returns the first offset of each partition, and fills `stops` and `unfinished`.
     private func resolve(_ partitions: [TopicPartition]) throws -> [(TopicPartition, Offset)] {
         let positions = [range.from] + (range.to.map { [$0] } ?? [])
-        var specs: [(TopicPartition, OffsetSpec)] = []
-        for partition in partitions {
-            specs += [(partition, .start), (partition, .end)] + positions.compactMap(\.spec).map { (partition, $0) }
-        }
-        let requested = specs
-        let committed = settings.readsCommitted
-        let found: [FoundOffset] = try session.admin { $0.listOffsets(requested, readsCommitted: committed, completion: $1) }
-        var offsets: [TopicPartition: [OffsetSpec: Offset]] = [:]
-        for item in found {
-            if let error = item.error { throw Failure(error) }
-            offsets[item.partition, default: [:]][item.spec] = item.offset
-        }
+        let specs = partitions.with([.start, .end] + positions.compactMap(\.spec))
+        let offsets = try Failure.wrapping { try session.offsetsByPartition(specs, readsCommitted: settings.readsCommitted) }
         return partitions.map { partition in
             let known = offsets[partition] ?? [:]
             // An offset of -1 means that the broker knows none.
@@ -196,24 +179,12 @@ private final class ConsumeJob {
             // With a stop below the start the consumer would not fetch, and would not detect the offset that is out of range.
             (partition, start, stops[partition].flatMap { start < $0 ? $0 : nil })
         }
-        let settings = settings
-        let events = events
-        let loop = session.loop
-        let made = WaitingQueue<Confined<Consumer>>()
-        session.post { client in
+        consumer = session.make { [settings, events] client in
             let consumer = Consumer(client, settings)
-            made.put(Confined(consumer, to: loop))
-            consumer.onEvent = { event in
-                switch event {
-                case .records(let records): events.put(.records(records))
-                case .end(let partition, _): events.put(.end(partition))
-                case .reset(let partition, let from, let to): events.put(.reset(partition, from, to))
-                case .failed(let partition, let error): events.put(.failed(partition, error))
-                }
-            }
+            consumer.onEvent = { events.put(.consumer($0)) }
             for (partition, offset, stop) in wanted { consumer.assign(partition, from: offset, stop: stop) }
+            return consumer
         }
-        consumer = made.takeAll()[0]
     }
 
     private var consumer: Confined<Consumer>?
@@ -224,19 +195,19 @@ private final class ConsumeJob {
     private func handle(_ event: Event) throws -> Bool {
         switch event {
         case .idle: return idle?.isOver() ?? false
-        case .records(let records):
+        case .consumer(.records(let records)):
             idle?.recordArrived()
             let isEnough = try print(records)
             let consumer = consumer
             session.loop.post { consumer?.value.release(records) }
             if let stop = stops[records.partition], records.next >= stop { unfinished.remove(records.partition) }
             return isEnough
-        case .end(let partition):
+        case .consumer(.end(let partition, _)):
             if stops[partition] != nil { unfinished.remove(partition) } else { printWaiting() }
-        case .reset(let partition, let from, let to):
+        case .consumer(.reset(let partition, let from, let to)):
             session.printDiagnostic("martlet consume: \(partition) has no offset \(from); continuing at \(to)")
             if let stop = stops[partition], to >= stop { unfinished.remove(partition) }
-        case .failed(_, let error):
+        case .consumer(.failed(_, let error)):
             try printer.output.flush()
             throw Failure(error)
         }

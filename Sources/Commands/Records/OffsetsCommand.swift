@@ -73,16 +73,9 @@ enum TopicOffsets {
         let json = try arguments.wantsJson()
         let at = try arguments.value("--at").map { try spec($0) }
         let session = try Session(arguments)
-        let info: TopicInfo = try session.admin { admin, done in
-            admin.client.topic(topic, deadline: admin.deadline, completion: done)
-        }
-        let partitions = info.partitions.map { TopicPartition(topic, $0.partition) }
+        let info: TopicInfo = try session.admin { $0.topic(topic, completion: $1) }
         let specs: [OffsetSpec] = at.map { [$0] } ?? overviewSpecs
-        let found: [FoundOffset] = try session.admin { admin, done in
-            admin.listOffsets(
-                partitions.flatMap { partition in specs.map { (partition, $0) } }, readsCommitted: false,
-                completion: done)
-        }
+        let found = try Failure.wrapping { try session.offsets(info.topicPartitions.with(specs)) }
         if at != nil {
             try atTime(found).print(arguments)
         } else {
@@ -100,7 +93,7 @@ enum TopicOffsets {
 
     private static func isCompacted(_ topic: String, _ session: Session) -> Bool {
         let settings: [ConfigEntry]? = try? session.admin { $0.describeConfigs(.topic(topic), completion: $1) }
-        return settings?.first { $0.name == "cleanup.policy" }?.value?.contains("compact") ?? false
+        return settings?["cleanup.policy"]?.contains("compact") ?? false
     }
 
     private static let firstTimestamp = OffsetSpec.time(Timestamp(milliseconds: 0))
@@ -140,10 +133,7 @@ enum TopicOffsets {
     }
 
     private static func overview(_ session: Session, _ info: TopicInfo, _ found: [FoundOffset]) -> [Row] {
-        let timeout = session.timeout
-        let sizes: [ReplicaSize] = session.call { client, done in
-            Admin(client, timeout: timeout).sizes(of: [info], completion: done)
-        }
+        let sizes: [ReplicaSize] = session.call(within: session.timeout) { $0.sizes(of: [info], completion: $1) }
         return info.partitions.map { partition in
             let own = found.filter { $0.partition.partition == partition.partition && $0.error == nil }
             func item(_ spec: OffsetSpec) -> FoundOffset? { own.first { $0.spec == spec } }

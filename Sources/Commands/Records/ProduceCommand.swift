@@ -114,9 +114,7 @@ final class ProduceJob {
 
     private func findTopic() throws -> TopicInfo {
         let name = topic
-        let found: Result<TopicInfo, ClientError> = session.result { admin, done in
-            admin.client.topic(name, deadline: admin.deadline, completion: done)
-        }
+        let found: Result<TopicInfo, ClientError> = session.result { $0.topic(name, completion: $1) }
         guard case .failure(.refused(.unknownTopicOrPartition, _)) = found else { return try session.value(found) }
         guard try arguments.properties()["allow.auto.create.topics"] != "false" else { throw Failure.noTopic(name) }
         let created: Result<TopicInfo, ClientError> = session.result { $0.createAutomatically(name, completion: $1) }

@@ -51,12 +51,8 @@ final class ProduceFeeder: Sendable {
         self.session = session
         self.topic = topic
         self.report = report
-        let made = WaitingQueue<Confined<Producer>>()
-        let loop = session.loop
-        session.post { client in made.put(Confined(Producer(client, settings), to: loop)) }
-        target = made.takeAll()[0]
-        let target = target
-        loop.post { [self] in target.value.onFailure = { self.record($0) } }
+        target = session.make { Producer($0, settings) }
+        session.loop.post { [self] in target.value.onFailure = { self.record($0) } }
     }
 
     var hasFailed: Bool { state.withLock { $0.account.error != nil } }
@@ -102,11 +98,7 @@ final class ProduceFeeder: Sendable {
     /// Waits until the signals that arrived before this call are handled.
     func noticeSignals() {
         // The first step may run before the event loop reads the signals, the second one runs after it.
-        for _ in 0..<2 {
-            let passed = WaitingQueue<Bool>()
-            session.loop.post { passed.put(true) }
-            _ = passed.takeAll()
-        }
+        for _ in 0..<2 { session.loop.wait { done in done(()) } }
     }
 
     /// Waits until each record has its result. `isWhole` is false if the input was not read to its end: then the open transaction
@@ -116,12 +108,12 @@ final class ProduceFeeder: Sendable {
             while state.withLock({ $0.isStopped }) { point.wait() }
             state.withLock { $0.isFinishing = true }
         }
-        let ended = WaitingQueue<Bool>()
-        session.loop.post { [self] in flush { ended.put(true) } }
-        _ = ended.takeAll()
+        awaitResults()
         if state.withLock({ $0.committed != nil }) { endTransaction(isCommitted: isWhole) }
         return state.withLock { $0.account }
     }
+
+    private func awaitResults() { session.loop.wait { [self] done in flush { done(()) } } }
 
     // MARK: Loop
 
@@ -195,9 +187,7 @@ extension ProduceFeeder {
     /// Fences earlier producers with the transactional id, and waits until their open transaction is aborted.
     func beginTransactions(commitEvery: Int?) throws {
         let target = target
-        let _: Bool = try session.admin { admin, done in
-            target.value.beginTransactions(deadline: admin.deadline) { done($0.map { true }) }
-        }
+        try session.admin { target.value.beginTransactions(deadline: $0.deadline, completion: $1) }
         state.withLock { ($0.committed, $0.commitEvery) = ((0, 0), commitEvery) }
     }
 
@@ -205,23 +195,17 @@ extension ProduceFeeder {
     /// thread.
     private func endTransaction(isCommitted: Bool) {
         let target = target
-        let accepted = WaitingQueue<Bool>()
-        session.loop.post { [self] in flush { accepted.put(true) } }
-        _ = accepted.takeAll()
+        awaitResults()
         let commits = isCommitted && state.withLock { $0.account.error == nil }
         var failure: ClientError?
         if commits {
-            let result: Result<Bool, ClientError> = session.result { admin, done in
-                target.value.commitTransaction(deadline: admin.deadline) { done($0.map { true }) }
-            }
+            let result = session.result { target.value.commitTransaction(deadline: $0.deadline, completion: $1) }
             guard case .failure(let error) = result else {
                 return state.withLock { $0.committed = ($0.account.read, $0.account.lastTag) }
             }
             failure = error
         }
-        let _: Result<Bool, ClientError> = session.result { admin, done in
-            target.value.abortTransaction(deadline: admin.deadline) { done($0.map { true }) }
-        }
+        _ = session.result { target.value.abortTransaction(deadline: $0.deadline, completion: $1) }
         recordAbort(failure)
     }
 

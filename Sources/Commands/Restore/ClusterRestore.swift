@@ -58,7 +58,7 @@ struct ClusterRestore {
             throw Failure(
                 "this cluster owns the bucket already, so nothing is to restore; martlet topic restore brings single topics back")
         }
-        (self.saved, self.owner, existing) = (saved, owner, try saved.session.topicNames())
+        (self.saved, self.owner, existing) = (saved, owner, Set(try saved.session.topicNames()))
         description = try saved.list("cluster/").last.flatMap { try saved.json("cluster/\($0.name)") } ?? .null
         let used = try saved.session.objectIds()
         let tiered = Dictionary(try saved.topics().filter { $0.deleted == nil }.map { ($0.name, $0) }) { $1 }
@@ -140,10 +140,10 @@ struct ClusterRestore {
         set(.broker(nil), (description["settings"]?.texts ?? []) + [(TieringConfiguration.firstProducerKey, "\(firstProducer)")])
         for topic in topics where !existing.contains(topic.name) { try topic.create(arguments, session) }
         for topic in topics where topic.topic.id != nil { try topic.awaitLeaders(session) }
-        for (group, settings) in description["groups"]?.fields ?? [] { set(.group(group), settings.texts) }
+        for (group, settings) in description["groups"]?.namedValues ?? [] { set(.group(group), settings.texts) }
         restoreOffsets()
         for quota in description["quotas"]?.items ?? [] {
-            let entity = Dictionary((quota["entity"]?.fields ?? []).map { ($0.name, $0.value.text) }) { $1 }
+            let entity = Dictionary((quota["entity"]?.namedValues ?? []).map { ($0.name, $0.value.text) }) { $1 }
             let values = Dictionary((quota["values"]?.texts ?? []).map { ($0.name, Double($0.value)) }) { $1 }
             attempt("a quota") { try $0.admin { $0.alterQuotas(of: entity, values, completion: $1) } as Void }
         }

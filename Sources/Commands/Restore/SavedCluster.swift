@@ -125,10 +125,5 @@ struct SavedCluster {
 }
 
 extension JsonValue {
-    /// The fields of an object; none for other values.
-    var fields: [(name: String, value: JsonValue)] {
-        if case .object(let all) = self { all.map { ($0.name, $0.value) } } else { [] }
-    }
-
-    var texts: [(name: String, value: String)] { fields.compactMap { field in field.value.text.map { (field.name, $0) } } }
+    var texts: [(name: String, value: String)] { namedValues.compactMap { field in field.value.text.map { (field.name, $0) } } }
 }

@@ -90,9 +90,7 @@ struct TopicRestore {
     }
 
     func create(_ arguments: Arguments, _ session: Session) throws {
-        let cluster: ClusterMetadata = try session.admin {
-            $0.client.refreshMetadata(topics: [], deadline: $0.deadline, completion: $1)
-        }
+        let cluster: ClusterDescription = try session.admin { $0.describeCluster(completion: $1) }
         let replicas =
             try arguments.int("--replication-factor", in: 1...Int(Int16.max))
             ?? max(1, min(topic.replicaCount, cluster.brokers.count))
@@ -123,7 +121,7 @@ struct TopicRestore {
 }
 
 extension Session {
-    func topicNames() throws -> Set<String> { Set((try admin { $0.listTopics(completion: $1) } as [TopicInfo]).map(\.name)) }
+    func topicNames() throws -> [String] { try admin { $0.listTopics(completion: $1) }.map(\.name) }
 
     /// The topics that have objects, by the id of those.
     func objectIds() throws -> [Uuid: String] {

@@ -58,7 +58,7 @@ package enum DeadLetterCommand {
         try arguments.requireAtMost(arguments.has("-g") ? 0 : 1)
         guard let group = arguments.value("-g") else { return try topic(named: arguments.required(0, "TOPIC"), session) }
         let entries: [ConfigEntry] = try session.admin { $0.describeConfigs(.group(group), completion: $1) }
-        guard let name = entries.first(where: { $0.name == DeadLetterTopic.nameKey })?.value, !name.isEmpty else {
+        guard let name = entries[DeadLetterTopic.nameKey], !name.isEmpty else {
             throw Failure(
                 "group '\(group.printable)' has no dead-letter topic; set one with martlet group set \(group.shellWord) "
                     + "\(DeadLetterTopic.nameKey)=dlq.NAME", .notFound)
@@ -129,13 +129,7 @@ package enum DeadLetterCommand {
         let count = try arguments.int("-n", in: 1...Int.max) ?? 10
         let session = try Session(arguments)
         let topic = try topic(arguments, session)
-        var reader = RangeReader(session, topic.partitions.map(\.waiting))
-        var letters: [DeadLetter] = []
-        while letters.count < count, let next = try reader.next() {
-            let place = topic.partitions.first { $0.partition == next.partition }
-            let waiting = next.records.filter { place?.isReturned($0.offset) != true }
-            letters += waiting.prefix(count - letters.count).map { DeadLetter($0, in: next.partition) }
-        }
+        let letters = try topic.waitingLetters(atMost: count, session)
         if letters.isEmpty { session.printDiagnostic("there are no dead letters in \(topic.name)") }
         let headings = !arguments.has("--no-headers")
         var originals = OriginalReader(session)
@@ -161,9 +155,7 @@ package enum DeadLetterCommand {
         }
         let waiting = isPartial ? "" : ", of which \(topic.waitingCount) were not brought back"
         try arguments.confirm("Delete \(count) dead letters of \(topic.name)\(waiting)?")
-        let outcomes: [FoundOffset] = try session.admin { admin, done in
-            admin.deleteRecords(cuts.map { ($0.0, $0.1) }, completion: done)
-        }
+        let outcomes: [FoundOffset] = try session.admin { $0.deleteRecords(cuts.map { ($0.0, $0.1) }, completion: $1) }
         if let error = outcomes.lazy.compactMap(\.error).first { throw Failure(error) }
         session.printDiagnostic("deleted \(count) dead letters of \(topic.name)")
         return 0
@@ -174,9 +166,7 @@ extension Session {
     /// Says what a topic lacks to take dead letters; nil if it lacks nothing, or if this user must not see that.
     func deadLetterHint(_ topic: String) -> String? {
         let setting = "\(DeadLetterTopic.enabledKey)=true"
-        let found: Result<TopicInfo, ClientError> = result { admin, done in
-            admin.client.topic(topic, deadline: admin.deadline, completion: done)
-        }
+        let found: Result<TopicInfo, ClientError> = result { $0.topic(topic, completion: $1) }
         if case .failure(.refused(.unknownTopicOrPartition, _)) = found {
             return
                 "topic \(topic.printable) is missing; unless the brokers create it, run: martlet topic create \(topic.shellWord) -c \(setting)"

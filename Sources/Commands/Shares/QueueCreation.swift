@@ -86,7 +86,7 @@ struct QueueCreation {
         let groups = Set((listed ?? []).map(\.id))
         let topics = arguments.positional.map { $0.hasPrefix(QueueReport.prefix) ? $0 : QueueReport.prefix + $0 }
         let first = session.link(to: topics[0])
-        defer { first.confinement.post { first.value.close() } }
+        defer { first.close() }
         for (name, topic) in zip(arguments.positional, topics) {
             if try QueueReport.queues(among: [topic], session).isEmpty {
                 try create(topic, link(to: topic, beside: first), hasGroup: groups.contains(topic))

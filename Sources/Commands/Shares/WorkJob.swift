@@ -14,11 +14,7 @@ import WireProtocol
 
 final class WorkJob {
     enum Event: Sendable {
-        case records(AcquiredRecords)
-        case rejected(TopicPartition, [ClosedRange<Int64>], ClientError)
-        case lost(TopicPartition, [ClosedRange<Int64>])
-        case retrying(TopicPartition, ClientError)
-        case failed(ClientError)
+        case consumer(ShareConsumer.Event)
         /// The program of the job with this number has ended.
         case ended(Int, ChildProcess.Ending)
         /// The program of the job with this number has run for the whole time limit.
@@ -94,13 +90,7 @@ final class WorkJob {
     }
 
     func run() throws -> Int32 {
-        for topic in settings.topics {
-            let found: Result<TopicInfo, ClientError> = session.result { admin, done in
-                admin.client.topic(topic, deadline: admin.deadline, completion: done)
-            }
-            if case .failure(.refused(.unknownTopicOrPartition, _)) = found { throw Failure.noTopic(topic) }
-            _ = try session.value(found)
-        }
+        for topic in settings.topics { _ = try session.existingTopic(topic) }
         if arguments.has("--from-beginning") { try beginAtStart() } else { warnOfEarlierRecords() }
         try begin()
         idle = idleTime.map { [events] in IdleWatch($0, on: session.loop) { events.put(.idle) } }
@@ -137,30 +127,19 @@ final class WorkJob {
 
     private func beginAtStart() throws {
         let group = settings.group
-        let _: Bool = try session.admin { admin, done in
-            admin.alterConfigs(.group(group), [ConfigChange("share.auto.offset.reset", .set, "earliest")]) { done($0.map { true }) }
+        try session.admin {
+            $0.alterConfigs(.group(group), [ConfigChange("share.auto.offset.reset", .set, "earliest")], completion: $1)
         }
     }
 
     private func begin() throws {
-        let (settings, events, loop) = (settings, events, session.loop)
-        let made = WaitingQueue<Confined<ShareConsumer>>()
-        session.post { client in
+        let events = events
+        consumer = session.make { [settings] client in
             let consumer = ShareConsumer(client, settings)
-            made.put(Confined(consumer, to: loop))
-            consumer.onEvent = { event in
-                switch event {
-                case .records(let records): events.put(.records(records))
-                case .rejected(let partition, let offsets, let error): events.put(.rejected(partition, offsets, error))
-                case .lost(let partition, let offsets): events.put(.lost(partition, offsets))
-                case .retrying(let partition, let error): events.put(.retrying(partition, error))
-                case .failed(let error): events.put(.failed(error))
-                case .assigned: break
-                }
-            }
+            consumer.onEvent = { events.put(.consumer($0)) }
             consumer.start()
+            return consumer
         }
-        consumer = made.takeAll()[0]
         try session.real.onSignal { _ in events.put(.stop) }
     }
 
@@ -169,9 +148,8 @@ final class WorkJob {
         guard let consumer else { return }
         self.consumer = nil
         let (loop, timeout) = (session.loop, session.timeout)
-        let closed = WaitingQueue<Result<Void, ClientError>>()
-        loop.post { consumer.value.close(deadline: loop.now + timeout) { closed.put($0) } }
-        if case .failure(let error) = closed.takeAll()[0] {
+        let closed = loop.wait { consumer.value.close(deadline: loop.now + timeout, completion: $0) }
+        if case .failure(let error) = closed {
             session.printDiagnostic("martlet work: \(error); other workers may get these records again")
         }
     }
@@ -180,18 +158,12 @@ final class WorkJob {
 
     private func handle(_ event: Event) throws {
         switch event {
-        case .records(let records): try accept(records)
+        case .consumer(let event): try handle(event)
         case .ended(let id, let ending): finish(id, ending)
         case .overdue(let id):
             running[id]?.isOverdue = true
             terminate(id)
         case .unresponsive(let id): running[id]?.program?.kill()
-        case .rejected(let partition, let offsets, let error):
-            report(partition, offsets, "\(error); other workers may get the record again")
-        case .lost(let partition, let offsets):
-            report(partition, offsets, "the lock has ended, so that other workers may have the record")
-        case .retrying(let partition, let error): session.printDiagnostic("martlet work: \(partition): \(error); trying again")
-        case .failed(let error): stop(Failure(error))
         case .idle:
             if !running.isEmpty || !waiting.isEmpty { idle?.recordArrived() }
             if idle?.isOver() ?? false { stop() }
@@ -201,6 +173,19 @@ final class WorkJob {
                 return stop()
             }
             for id in running.keys { terminate(id) }
+        }
+    }
+
+    private func handle(_ event: ShareConsumer.Event) throws {
+        switch event {
+        case .records(let records): try accept(records)
+        case .rejected(let partition, let offsets, let error):
+            report(partition, offsets, "\(error); other workers may get the record again")
+        case .lost(let partition, let offsets):
+            report(partition, offsets, "the lock has ended, so that other workers may have the record")
+        case .retrying(let partition, let error): session.printDiagnostic("martlet work: \(partition): \(error); trying again")
+        case .failed(let error): stop(Failure(error))
+        case .assigned: break
         }
     }
 

@@ -69,7 +69,7 @@ package enum ScheduledCommand {
     }
 
     private static func require(_ topic: String, _ session: Session) throws {
-        let found: Result<TopicInfo, ClientError> = session.result { $0.client.topic(topic, deadline: $0.deadline, completion: $1) }
+        let found: Result<TopicInfo, ClientError> = session.result { $0.topic(topic, completion: $1) }
         if case .failure(.refused(.unknownTopicOrPartition, _)) = found { throw Failure.noTopic(topic) }
     }
 

@@ -136,9 +136,7 @@ struct SettingsOwner: Sendable {
         if !arguments.has("-y"), let loss = try session.retentionLoss(of: resource, by: changes, now: SystemClock().wallClock) {
             try arguments.confirm("\(texts(changes)) deletes \(loss.text) within minutes. Change it?")
         }
-        let _: Bool = try session.admin { admin, done in
-            admin.alterConfigs(resource, changes) { result in done(result.map { true }) }
-        }
+        try session.admin { $0.alterConfigs(resource, changes, completion: $1) }
         session.printDiagnostic("changed \(name(resource)): \(texts(changes))")
         guard noun == "group", !session.isQuiet else { return 0 }
         if let hint = session.typeHint(resource.name, changes) { session.printDiagnostic(hint) }
@@ -218,11 +216,10 @@ extension Session {
         return "\(change.name) has no effect on group \(group), since it is a \(found.type) group\(advice)"
     }
 
-    /// Returns the values of a key by the names of their owners. The number of owners in a request is limited.
+    /// Returns the values of a key by the names of their owners.
     func values(of key: String, for owners: [ConfigResource]) throws -> [String: String] {
         var found: [String: String] = [:]
-        for start in stride(from: 0, to: owners.count, by: 500) {
-            let part = Array(owners[start..<min(start + 500, owners.count)])
+        for part in Admin.parts(of: owners) {
             let values: [String: String] = try admin { $0.configs(part, key: key, completion: $1) }
             found.merge(values) { first, _ in first }
         }

@@ -109,12 +109,9 @@ enum TopicDeleteRecords {
             guard case .found(let place) = place, place != .end else { return [(partition, .start), (partition, .end)] }
             return [(partition, .start), (partition, .end), (partition, place)]
         }
-        guard !requested.isEmpty else { return [] }
-        let found: [FoundOffset] = try session.admin { $0.listOffsets(requested, readsCommitted: false, completion: $1) }
-        if let error = found.compactMap(\.error).first { throw Failure(error) }
-        let offsets = Dictionary(grouping: found, by: \.partition)
+        let offsets = try Failure.wrapping { try session.offsetsByPartition(requested) }
         return places.compactMap { partition, place in
-            func offset(_ spec: OffsetSpec) -> Offset? { offsets[partition]?.first { $0.spec == spec }?.offset }
+            func offset(_ spec: OffsetSpec) -> Offset? { offsets[partition]?[spec] }
             guard let start = offset(.start), let end = offset(.end) else { return nil }
             let wanted: Offset =
                 switch place {

@@ -47,9 +47,7 @@ enum TopicExport {
         let name = try arguments.required(0, "TOPIC")
         try arguments.requireAtMost(1)
         let session = try Session(arguments)
-        let topic: TopicInfo = try session.admin { admin, done in
-            admin.client.topic(name, deadline: admin.deadline, completion: done)
-        }
+        let topic: TopicInfo = try session.admin { $0.topic(name, completion: $1) }
         let settings: [ConfigEntry] = try session.admin { $0.describeConfigs(.topic(name), completion: $1) }
         let own = settings.filter { $0.sourceName == "topic" && !TieringConfiguration.isState($0.name) }.map {
             ($0.name, Json.optional($0.value))

@@ -71,10 +71,8 @@ enum TopicGrep {
 
     /// Returns the offsets to search in each partition, according to the options.
     private static func rests(_ topic: String, _ arguments: Arguments, _ session: Session) throws -> [RecordSearch.Rest] {
-        let info: TopicInfo = try session.admin { admin, done in
-            admin.client.topic(topic, deadline: admin.deadline, completion: done)
-        }
-        var partitions = info.partitions.map { TopicPartition(topic, $0.partition) }
+        let info: TopicInfo = try session.admin { $0.topic(topic, completion: $1) }
+        var partitions = info.topicPartitions
         if let wanted = try arguments.int("-p", in: 0...Int(Int32.max)) {
             partitions = partitions.filter { Int($0.partition) == wanted }
             guard !partitions.isEmpty else { throw Failure("topic '\(topic)' has no partition \(wanted)", .notFound) }
@@ -82,16 +80,12 @@ enum TopicGrep {
         let (from, until) = (try time("--from", arguments), try time("--until", arguments))
         let first: OffsetSpec = from.map { .time($0) } ?? .start
         let last: OffsetSpec = until.map { .time(Timestamp(milliseconds: $0.milliseconds + 1)) } ?? .end
-        let specs = partitions.flatMap { [($0, first), ($0, last), ($0, OffsetSpec.end)] }
-        let found: [FoundOffset] = try session.admin { $0.listOffsets(specs, readsCommitted: false, completion: $1) }
-        if let error = found.lazy.compactMap(\.error).first { throw Failure(error) }
-        return partitions.enumerated().map { index, partition in
+        let offsets = try Failure.wrapping { try session.offsetsByPartition(partitions.with([first, last, .end])) }
+        return partitions.map { partition in
+            let end = offsets[partition]?[.end] ?? .zero
             // A time after the last record has no offset.
-            let bounds = found[(index * 3)..<(index * 3 + 3)].map(\.offset)
-            let end = bounds[2]
-            return RecordSearch.Rest(
-                partition: partition.partition, start: bounds[0] < .zero ? end : bounds[0], end: bounds[1] < .zero ? end : bounds[1]
-            )
+            func offset(_ spec: OffsetSpec) -> Offset { offsets[partition]?[spec].flatMap { $0 < .zero ? nil : $0 } ?? end }
+            return RecordSearch.Rest(partition: partition.partition, start: offset(first), end: offset(last))
         }
     }
 

@@ -2,6 +2,7 @@
 
 import Basics
 import Client
+import WireProtocol
 
 /// Topics or partitions from arguments of the form `TOPIC[:PARTITION,…]`.
 struct TopicScope {
@@ -44,9 +45,7 @@ struct TopicScope {
     func partitions(_ session: Session) throws -> [TopicPartition] {
         var found: [TopicPartition] = []
         for (topic, numbers) in items {
-            let info: TopicInfo = try session.admin { admin, done in
-                admin.client.topic(topic, deadline: admin.deadline, completion: done)
-            }
+            let info: TopicInfo = try session.admin { $0.topic(topic, completion: $1) }
             for number in numbers ?? info.partitions.map(\.partition) {
                 guard info[number] != nil else {
                     throw Failure("topic '\(topic)' has no partition \(number)", .notFound)
@@ -55,5 +54,14 @@ struct TopicScope {
             }
         }
         return Array(Set(found)).sorted()
+    }
+}
+
+extension Session {
+    /// Returns a topic. If it does not exist, the failure says how to create it.
+    func existingTopic(_ name: String) throws -> TopicInfo {
+        let found = result { $0.topic(name, completion: $1) }
+        if case .failure(.refused(.unknownTopicOrPartition, _)) = found { throw Failure.noTopic(name) }
+        return try value(found)
     }
 }

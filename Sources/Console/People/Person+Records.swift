@@ -11,12 +11,10 @@ extension Person {
         var settings = ProducerSettings()
         settings.linger = .zero
         settings.deliveryTimeout = .seconds(10)
-        let chosen = settings
-        let result: Result<Delivery, ClientError> = call { client, done in
-            let producer = Producer(client, chosen)
+        return try ask { [settings] admin, done in
+            let producer = Producer(admin.client, settings)
             // The producer lives until its only record has a result.
             producer.send(record, to: topic) { result in withExtendedLifetime(producer) { done(result) } }
         }
-        return try result.get()
     }
 }

@@ -80,7 +80,7 @@ final class OlderProducer: TransactionalProducer {
 
     // MARK: Identity
 
-    func begin(deadline: Instant, completion: @escaping TransactionHandler) {
+    func begin(deadline: Instant, completion: @escaping ResultHandler<Void>) {
         let present = versions.initialize >= OlderProducer.firstVersionWithIdentity ? identity : nil
         let request = InitProducerIdRequest {
             $0.transactionalId = transactionalId
@@ -271,7 +271,8 @@ final class OlderProducer: TransactionalProducer {
     // MARK: Offsets
 
     func add(
-        _ offsets: [TopicPartition: Offset], of consumer: GroupConsumer, deadline: Instant, completion: @escaping TransactionHandler
+        _ offsets: [TopicPartition: Offset], of consumer: GroupConsumer, deadline: Instant,
+        completion: @escaping ResultHandler<Void>
     ) {
         // The offsets go with the generation that has read them: in a later one their partitions may belong to another member.
         add(offsets, of: consumer.settings.group, as: consumer.identity, deadline, completion)
@@ -279,7 +280,7 @@ final class OlderProducer: TransactionalProducer {
 
     private func add(
         _ offsets: [TopicPartition: Offset], of group: String, as member: MemberIdentity, _ deadline: Instant,
-        _ completion: @escaping TransactionHandler
+        _ completion: @escaping ResultHandler<Void>
     ) {
         guard !isAdding else {
             // Perhaps it gets its next epoch.
@@ -319,7 +320,7 @@ final class OlderProducer: TransactionalProducer {
 
     // MARK: End
 
-    func commit(deadline: Instant, completion: @escaping TransactionHandler) {
+    func commit(deadline: Instant, completion: @escaping ResultHandler<Void>) {
         whenDone = { [self] in
             if let error { return completion(.failure(error)) }
             end(isCommitted: true, deadline, completion)
@@ -327,7 +328,7 @@ final class OlderProducer: TransactionalProducer {
         proceed()
     }
 
-    func abort(deadline: Instant, completion: @escaping TransactionHandler) {
+    func abort(deadline: Instant, completion: @escaping ResultHandler<Void>) {
         isAborting = true
         whenDone = { [self] in
             if let refusal { return completion(.failure(refusal)) }
@@ -339,7 +340,7 @@ final class OlderProducer: TransactionalProducer {
         proceed()
     }
 
-    private func end(isCommitted: Bool, _ deadline: Instant, _ completion: @escaping TransactionHandler) {
+    private func end(isCommitted: Bool, _ deadline: Instant, _ completion: @escaping ResultHandler<Void>) {
         let isEmpty = added.isEmpty && !hasOffsets
         guard !isEmpty, let identity else {
             reset()

@@ -8,14 +8,15 @@ import Records
 /// Writes in transactions. All calls are made inside the loop of its process, and completions run there.
 protocol TransactionalProducer: AnyObject {
     /// Takes over the transactional id.
-    func begin(deadline: Instant, completion: @escaping TransactionHandler)
+    func begin(deadline: Instant, completion: @escaping ResultHandler<Void>)
     func send(_ value: ByteSlice, to partition: TopicPartition)
     /// Makes the group go on at `offsets` if the transaction is committed.
     func add(
-        _ offsets: [TopicPartition: Offset], of consumer: GroupConsumer, deadline: Instant, completion: @escaping TransactionHandler
+        _ offsets: [TopicPartition: Offset], of consumer: GroupConsumer, deadline: Instant,
+        completion: @escaping ResultHandler<Void>
     )
-    func commit(deadline: Instant, completion: @escaping TransactionHandler)
-    func abort(deadline: Instant, completion: @escaping TransactionHandler)
+    func commit(deadline: Instant, completion: @escaping ResultHandler<Void>)
+    func abort(deadline: Instant, completion: @escaping ResultHandler<Void>)
 }
 
 /// Our own producer.
@@ -35,7 +36,7 @@ final class NewerProducer: TransactionalProducer {
         producer = Producer(client, settings)
     }
 
-    func begin(deadline: Instant, completion: @escaping TransactionHandler) {
+    func begin(deadline: Instant, completion: @escaping ResultHandler<Void>) {
         producer.beginTransactions(deadline: deadline, completion: completion)
     }
 
@@ -44,20 +45,21 @@ final class NewerProducer: TransactionalProducer {
     }
 
     func add(
-        _ offsets: [TopicPartition: Offset], of consumer: GroupConsumer, deadline: Instant, completion: @escaping TransactionHandler
+        _ offsets: [TopicPartition: Offset], of consumer: GroupConsumer, deadline: Instant,
+        completion: @escaping ResultHandler<Void>
     ) {
         self.consumer = consumer
         consumer.commit(in: producer, completion: completion)
     }
 
-    func commit(deadline: Instant, completion: @escaping TransactionHandler) {
+    func commit(deadline: Instant, completion: @escaping ResultHandler<Void>) {
         producer.commitTransaction(deadline: deadline) { result in
             if case .success = result { self.end(isCommitted: true) }
             completion(result)
         }
     }
 
-    func abort(deadline: Instant, completion: @escaping TransactionHandler) {
+    func abort(deadline: Instant, completion: @escaping ResultHandler<Void>) {
         producer.abortTransaction(deadline: deadline) { result in
             self.end(isCommitted: false)
             completion(result)

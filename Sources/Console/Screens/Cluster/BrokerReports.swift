@@ -36,10 +36,8 @@ struct BrokerReports {
 
     init(_ person: Person) throws {
         nodes = try person.ask { $0.describeNodes(completion: $1) }
-        let alive = nodes.filter { !$0.isFenced }.map(\.broker.id)
-        reports = person.call { client, done in
-            Admin(client, timeout: .seconds(5)).nodeReports(alive, completion: done)
-        }
+        let alive = nodes.alive
+        reports = person.call(within: .seconds(5)) { $0.nodeReports(alive, completion: $1) }
         metrics = reports.flatMap(\.values)
     }
 

@@ -115,7 +115,7 @@ enum ClientMetricsPages {
         let name = form["name"]
         guard !name.isEmpty else { throw Problem("Name the subscription. Nothing was changed.") }
         guard form["action"] == "set" else {
-            let _: Bool = try person.ask { admin, done in admin.deleteSubscription(name) { done($0.map { true }) } }
+            try person.ask { $0.deleteSubscription(name, completion: $1) }
             return .redirect("client-metrics")
         }
         guard let interval = TimeExpression.duration(form["interval"]) else {
@@ -123,7 +123,7 @@ enum ClientMetricsPages {
         }
         let subscription = MetricSubscription(
             name: name, metrics: form["metrics"].isEmpty ? "*" : form["metrics"], interval: interval, match: form["match"])
-        let _: Bool = try person.ask { admin, done in admin.setSubscription(subscription) { done($0.map { true }) } }
+        try person.ask { $0.setSubscription(subscription, completion: $1) }
         return .redirect("client-metrics")
     }
 }

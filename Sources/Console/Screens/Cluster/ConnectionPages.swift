@@ -114,9 +114,7 @@ enum ConnectionPages {
         guard let broker = Int32(form["broker"]), let number = UInt64(form["number"]) else {
             throw Problem("This form is not complete. Nothing was changed.")
         }
-        let _: Bool = try visit.person.ask { admin, done in
-            admin.closeConnection(number, of: NodeId(broker)) { done($0.map { true }) }
-        }
+        try visit.person.ask { $0.closeConnection(number, of: NodeId(broker), completion: $1) }
         return .redirect("?\(visit.query.text)")
     }
 }

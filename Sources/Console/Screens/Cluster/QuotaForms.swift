@@ -59,7 +59,7 @@ enum QuotaForms {
             }
         }
         let (entity, limits) = (names, [form["key"]: value])
-        let _: Bool = try person.ask { admin, done in admin.alterQuotas(of: entity, limits) { done($0.map { true }) } }
+        try person.ask { $0.alterQuotas(of: entity, limits, completion: $1) }
         return .redirect("quotas")
     }
 }

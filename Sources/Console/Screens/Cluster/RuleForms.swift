@@ -88,7 +88,7 @@ enum RuleForms {
         }
         if form["action"] == "create" {
             let wanted = try rule(form, permission)
-            let _: Bool = try person.ask { admin, done in admin.createRules([wanted]) { done($0.map { true }) } }
+            try person.ask { $0.createRules([wanted], completion: $1) }
             return .redirect("access")
         }
         guard let type = ResourceType(form["type"]), let operation = AccessOperation(form["operation"]),

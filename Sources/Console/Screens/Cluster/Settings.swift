@@ -98,7 +98,7 @@ enum Settings {
             throw Problem(
                 "This deletes \(loss.text) within minutes. Nothing was changed. If you mean it, check “It may delete records”.")
         }
-        let _: Bool = try visit.person.ask { admin, done in admin.alterConfigs(resource, [change]) { done($0.map { true }) } }
+        try visit.person.ask { $0.alterConfigs(resource, [change], completion: $1) }
         return .redirect("?\(visit.query.with(("key", "")).text)")
     }
 }

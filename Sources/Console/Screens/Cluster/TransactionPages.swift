@@ -51,12 +51,10 @@ enum TransactionPages {
     static func show(_ visit: Visit) throws -> Reply {
         let id = visit.query["id"]
         guard !id.isEmpty else { throw Problem("The address of this page lacks a transactional id.", status: 404) }
-        let link: Confined<CoordinatorClient> = visit.person.call { client, done in
-            done(Confined(CoordinatorClient(client, key: id, .transactions), to: client.loop))
-        }
-        defer { link.confinement.post { link.value.close() } }
+        let link = visit.person.link(to: id, .transactions)
+        defer { link.close() }
         if visit.form != nil {
-            let _: Bool = try visit.person.ask { admin, done in admin.fenceProducer(link.value) { done($0.map { true }) } }
+            try visit.person.ask { $0.fenceProducer(link.value, completion: $1) }
             return .redirect("transaction?id=\(Query.encoded(id))")
         }
         let found: DescribedTransaction = try visit.person.ask { $0.describeTransaction(link.value, completion: $1) }

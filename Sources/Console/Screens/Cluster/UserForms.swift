@@ -29,9 +29,7 @@ enum UserForms {
         if form["action"] == "delete" {
             let known: [UserInfo] = try person.ask { $0.listUsers(completion: $1) }
             let removed = known.filter { $0.name == name }.map(\.mechanism)
-            let _: Bool = try person.ask { admin, done in
-                admin.alterUser(name, passwords: [], removed: removed) { done($0.map { true }) }
-            }
+            try person.ask { $0.alterUser(name, passwords: [], removed: removed, completion: $1) }
             return Layout.note(.good, "\(name) cannot log in any more. Open connections stay.")
         }
         let given = form.exact("password")
@@ -43,9 +41,7 @@ enum UserForms {
                 saltedPassword: try mechanism.salted(password, salt, iterations: ScramCredential.usualIterations),
                 iterations: Int32(clamping: ScramCredential.usualIterations))
         }
-        let _: Bool = try person.ask { admin, done in
-            admin.alterUser(name, passwords: passwords, removed: []) { done($0.map { true }) }
-        }
+        try person.ask { $0.alterUser(name, passwords: passwords, removed: [], completion: $1) }
         guard given.isEmpty else { return Layout.note(.good, "\(name) can log in with the new password.") }
         return Layout.note(.good, "\(name) can log in with the password <code>\(password)</code>. It is shown only now.")
     }

@@ -64,7 +64,7 @@ enum GroupOffsets {
     }
 
     private static func describe(_ link: GroupLink) -> DescribedGroup? {
-        try? link.ask { admin, link, done in admin.describeGroup(link, completion: done) }
+        try? link.person.ask { $0.describeGroup(link.coordinator.value, completion: $1) }
     }
 
     private static func form(_ query: Query, _ topics: [String]) -> Html {
@@ -280,9 +280,7 @@ enum GroupOffsets {
     }
 
     private static func commit(_ offsets: [OffsetToCommit], _ link: GroupLink) throws {
-        let outcomes: [OffsetOutcome] = try link.ask { admin, link, done in
-            admin.commitOffsets(link, offsets, completion: done)
-        }
+        let outcomes: [OffsetOutcome] = try link.person.ask { $0.commitOffsets(link.coordinator.value, offsets, completion: $1) }
         guard let refused = outcomes.first(where: { $0.code.isError }) else { return }
         guard refused.code != .unknownMemberId else {
             throw Problem(
@@ -302,9 +300,9 @@ enum PausedGroup {
         fence.hanging = Set(try link.lag().standstills.compactMap(\.member?.id))
         // If this process ends meanwhile, the group goes on by itself.
         let end = SystemClock().wallClock.milliseconds + (waitLimit + .seconds(30)).wholeMilliseconds
-        try link.person.setPause(of: link.group, "\(end)")
+        try link.person.ask { $0.setPause(of: link.group, "\(end)", completion: $1) }
         let result = Result {
-            guard case .idle(let removed) = try fence.awaitIdle(link.person, link.link) else {
+            guard case .idle(let removed) = try fence.awaitIdle(link.person, link.coordinator) else {
                 throw Problem(
                     """
                     Members keep their partitions in spite of the pause. The group goes on as before, and no offset was moved. Stop its
@@ -315,7 +313,7 @@ enum PausedGroup {
             return removed.count
         }
         do throws(ClientError) {
-            try link.person.setPause(of: link.group, nil)
+            try link.person.ask { $0.setPause(of: link.group, nil, completion: $1) }
         } catch {
             // What became of the offsets matters more.
             let outcome = (try? result.get()) == nil ? "No offset was moved" : "The offsets were moved"

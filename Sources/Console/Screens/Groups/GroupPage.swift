@@ -93,8 +93,8 @@ enum GroupPage {
 
     private static func change(_ name: String, _ action: String, _ visit: Visit) throws -> Reply {
         switch action {
-        case "pause": try visit.person.setPause(of: name, "-1")
-        case "resume": try visit.person.setPause(of: name, nil)
+        case "pause": try visit.person.ask { $0.setPause(of: name, "-1", completion: $1) }
+        case "resume": try visit.person.ask { $0.setPause(of: name, nil, completion: $1) }
         default: throw Problem("This form is not complete. Nothing was changed.")
         }
         return .redirect("group?name=\(Query.encoded(name))")
@@ -151,13 +151,5 @@ enum GroupPage {
             if let text = run.text { table.rows.append([Figures.time(run.since, withZone: false), "repeated", "\(text)", "–"]) }
         }
         return table
-    }
-}
-
-extension Person {
-    /// Pauses a group until a time in milliseconds since 1970, or -1 for no end; nil resumes it.
-    func setPause(of group: String, _ end: String?) throws(ClientError) {
-        let change = ConfigChange(Admin.pauseKey, end == nil ? .delete : .set, end)
-        let _: Bool = try ask { admin, done in admin.alterConfigs(.group(group), [change]) { done($0.map { true }) } }
     }
 }

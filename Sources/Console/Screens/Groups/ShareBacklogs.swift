@@ -38,7 +38,7 @@ struct ShareBacklogs {
         var letters: [String: DeadLetterTopic] = [:]
         for name in names where SystemClock().now < end {
             let offsets: [ShareOffset]? = try? GroupLink.open(name, person) { link in
-                try link.ask { admin, link, done in admin.shareOffsets(link, completion: done) }
+                try link.person.ask { $0.shareOffsets(link.coordinator.value, completion: $1) }
             }
             var backlog = Backlog()
             let ages = person.ages(of: (offsets ?? []).filter { $0.lag ?? 0 > 0 }.map { ($0.partition, $0.start) })

@@ -45,11 +45,11 @@ enum ShareGroupPage {
     }
 
     private static func make(_ link: GroupLink) throws -> Report {
-        let progress = try GroupLagReport(link.link, link.person)
+        let progress = try GroupLagReport(link.coordinator, link.person)
         let records: [ShareRecords] = try link.person.ask { $0.shareRecords(of: link.group, completion: $1) }
         // Whoever must not see the settings or the topic sees the rest.
         let settings: [ConfigEntry]? = try? link.person.ask { $0.describeConfigs(.group(link.group), completion: $1) }
-        let topic = settings?.first { $0.name == DeadLetterTopic.nameKey }?.value ?? ""
+        let topic = settings?[DeadLetterTopic.nameKey] ?? ""
         return Report(
             progress: progress, records: Dictionary(records.filter(\.isCounted).map { ($0.partition, $0) }) { first, _ in first },
             losses: records.flatMap { records in records.losses.map { (records.partition, $0) } },

@@ -66,26 +66,19 @@ enum DeadLetterPages {
         var table = Table(
             "Dead letters that wait, oldest first",
             [.text("Time (UTC)"), .text("Dead letter"), .text("Comes from"), .text("Value"), .text("Reason"), .text("")])
-        var reader = RangeReader(person, topic.partitions.map(\.waiting))
         var originals = OriginalReader(person)
-        while table.rows.count < shownMax, let next = try reader.next() {
-            let place = topic.partitions.first { $0.partition == next.partition }
-            let waiting = next.records.filter { place?.isReturned($0.offset) != true }
-            for record in waiting.prefix(shownMax - table.rows.count) {
-                let letter = DeadLetter(record, in: next.partition)
-                let source = letter.source.map { RecordPage.link($0.partition, $0.offset) }
-                let original = letter.hasContent || clock.now < end ? try? originals.original(of: letter) : nil
-                let address = RecordPage.address(next.partition, record.offset)
-                let button = ActionButton(
-                    title: "Put back", address: address, action: "back", meaning: "Put offset \(record.offset.rawValue) back")
-                table.rows.append([
-                    Figures.time(record.timestamp, withZone: false),
-                    "<a href=\"\(address)\">offset \(record.offset.rawValue)</a>", source ?? "\(letter.topic ?? "–")",
-                    original.map { RecordText.preview($0.value, whole: $0.value?.count ?? 0) } ?? "–",
-                    "\(letter.explanation ?? "–")",
-                    letter.topic == nil ? .none : button.html(for: person),
-                ])
-            }
+        table.rows = try topic.waitingLetters(atMost: shownMax, person).map { letter in
+            let source = letter.source.map { RecordPage.link($0.partition, $0.offset) }
+            let original = letter.hasContent || clock.now < end ? try? originals.original(of: letter) : nil
+            let (address, offset) = (RecordPage.address(letter.partition, letter.record.offset), letter.record.offset.rawValue)
+            let button = ActionButton(title: "Put back", address: address, action: "back", meaning: "Put offset \(offset) back")
+            return [
+                Figures.time(letter.record.timestamp, withZone: false),
+                "<a href=\"\(address)\">offset \(offset)</a>", source ?? "\(letter.topic ?? "–")",
+                original.map { RecordText.preview($0.value, whole: $0.value?.count ?? 0) } ?? "–",
+                "\(letter.explanation ?? "–")",
+                letter.topic == nil ? .none : button.html(for: person),
+            ]
         }
         return table
     }

@@ -40,9 +40,7 @@ enum TopicCreation {
         let nodes: [NodeInfo]? = try? person.ask { $0.describeNodes(completion: $1) }
         guard let node = nodes?.first(where: { !$0.isFenced })?.broker.id else { return [:] }
         let settings: [ConfigEntry]? = try? person.ask { $0.describeConfigs(.broker(node), completion: $1) }
-        var values = Dictionary((settings ?? []).map { ($0.name, $0.value ?? "") }) { first, _ in first }.filter {
-            !$0.value.isEmpty
-        }
+        var values = (settings ?? []).values.filter { !$0.value.isEmpty }
         let units = [("log.retention.ms", 1), ("log.retention.minutes", 60_000), ("log.retention.hours", 3_600_000)]
         let times = units.lazy.compactMap { key, unit in values[key].flatMap { Int64($0) }.map { $0 * Int64(unit) } }
         if let time = times.first { values["retention"] = time < 0 ? "for ever" : Figures.span(.milliseconds(time)) }

@@ -17,9 +17,7 @@ enum TopicDetails {
         let paging = Paging(topic.partitions.count, visit.query, size: 100)
         let shown = Array(topic.partitions[paging.range])
         let bounds = try visit.person.bounds(of: shown.map { TopicPartition(topic.name, $0.partition) })
-        let sizes: [ReplicaSize] = visit.person.call { client, done in
-            Admin(client, timeout: .seconds(5)).sizes(of: [topic], completion: done)
-        }
+        let sizes: [ReplicaSize] = visit.person.call(within: .seconds(5)) { $0.sizes(of: [topic], completion: $1) }
         let bytes = Dictionary(sizes.map { ($0.partition.partition, $0.bytes) }) { first, _ in first }
         var table = Table(
             "Partitions",
@@ -104,7 +102,7 @@ enum TopicDetails {
         var (lags, asked) = ([String: Int](), 0)
         for group in groups where SystemClock().now < end {
             asked += 1
-            let found = try? GroupLink.open(group.id, person) { try GroupPositions($0.link, person, topics: [topic.name]) }
+            let found = try? GroupLink.open(group.id, person) { try GroupPositions($0.coordinator, person, topics: [topic.name]) }
             guard let found, !found.positions.isEmpty else { continue }
             lags[group.id] = Int(found.positions.values.reduce(0) { $0 + $1.lag })
         }

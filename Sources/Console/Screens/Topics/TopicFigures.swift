@@ -20,14 +20,13 @@ struct TopicFigures {
 
     /// The figures by topic. Topics that the person must not see are left out; all are where they have too many partitions.
     static func all(_ topics: [TopicInfo], _ person: Person) -> [String: TopicFigures] {
-        let partitions = topics.flatMap { topic in topic.partitions.map { TopicPartition(topic.name, $0.partition) } }
+        let partitions = topics.flatMap(\.topicPartitions)
         guard !partitions.isEmpty, partitions.count <= partitionsMax else { return [:] }
         let minuteAgo = Timestamp(milliseconds: SystemClock().wallClock.milliseconds - minute)
         let counted: [OffsetSpec] = [.end, .start]
         let all: [OffsetSpec] = [.end, .start, .time(minuteAgo), .maxTimestamp]
         let wanted = partitions.count <= timedPartitionsMax ? all : counted
-        let specs = partitions.flatMap { partition in wanted.map { (partition, $0) } }
-        let found: [FoundOffset]? = try? person.ask { $0.listOffsets(specs, readsCommitted: false, completion: $1) }
+        let found = try? person.offsets(partitions.with(wanted))
         var ends: [TopicPartition: Offset] = [:]
         var figures: [String: TopicFigures] = [:]
         for item in found ?? [] where item.error == nil {
@@ -54,9 +53,7 @@ struct TopicFigures {
 
     /// The bytes on the leaders by topic.
     static func sizes(_ topics: [TopicInfo], _ person: Person) -> [String: Int64] {
-        let bytes: [ReplicaSize] = person.call { client, done in
-            Admin(client, timeout: .seconds(3)).sizes(of: topics, completion: done)
-        }
+        let bytes: [ReplicaSize] = person.call(within: .seconds(3)) { $0.sizes(of: topics, completion: $1) }
         return Dictionary(bytes.map { ($0.partition.topic, $0.bytes) }, uniquingKeysWith: +)
     }
 }
