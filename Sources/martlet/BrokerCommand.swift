@@ -26,7 +26,7 @@ enum BrokerCommand {
                 "read the configuration from a file and override one key"
             ),
         ],
-        isClient: false, run: run)
+        isClient: false, runForCode: run)
 
     @Sendable static func run(_ arguments: Arguments) throws -> Int32 {
         Process.logCrashes(version: programVersion)

@@ -16,16 +16,15 @@ enum ClusterImageCommand {
             delegation tokens. -o json prints all of it, the table only the counts. The exit code is 1 if the log could not be
             read to its end.
             """,
-        options: [CommandSpec.outputOption, CommandSpec.headersOption],
+        options: CommandSpec.listOptions,
         examples: [
             ("martlet cluster image data", "print the counts"),
             ("martlet cluster image data -o json | jq .topics", "print the topics"),
         ],
-        isClient: false, run: run)
+        isClient: false, runForCode: run)
 
     @Sendable private static func run(_ arguments: Arguments) throws -> Int32 {
-        let folder = try arguments.required(0, "FOLDER")
-        try arguments.requireAtMost(1)
+        let folder = try arguments.only("FOLDER")
         let found = try MetadataInspection(folder, RealFileSystem())
         if try arguments.wantsJson() {
             try found.json.print()

@@ -9,8 +9,6 @@ enum ProtocolCommand {
         name: "protocol", summary: "Print the supported requests and versions as Markdown.",
         examples: [("martlet protocol > Docs/protocol-support.md", "update the page of the documentation")], isClient: false,
         run: { arguments in
-            try arguments.requireAtMost(0)
             try TextTable.printText(ProtocolSupport.markdown)
-            return 0
         })
 }

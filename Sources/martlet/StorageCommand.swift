@@ -18,14 +18,12 @@ enum StorageCommand {
         name: "random-uuid", summary: "Print a new cluster id.",
         examples: [("martlet storage random-uuid", "print a new id")], isClient: false,
         run: { arguments in
-            try arguments.requireAtMost(0)
             var random = SystemRandomNumberGenerator()
             try TextTable.printText(Uuid.random(using: &random).description + "\n")
-            return 0
         })
 
     private static let format = CommandSpec(
-        name: "format", summary: "Format empty log directories for a node.",
+        name: "format", summary: "Format empty log directories for a node.", takesUnlistedArgument: true,
         details: """
             A single node formats empty directories by itself. So do brokers, and controllers in controller.quorum.voters, if
             their configuration contains cluster.id. Format every other node once with the same --cluster-id: the first
@@ -56,7 +54,7 @@ enum StorageCommand {
         ],
         isClient: false, run: runFormat)
 
-    @Sendable private static func runFormat(_ arguments: Arguments) throws -> Int32 {
+    @Sendable private static func runFormat(_ arguments: Arguments) throws {
         guard let cluster = arguments.value("--cluster-id") else { throw UsageError(description: "--cluster-id is missing") }
         guard !cluster.isEmpty else { throw UsageError(description: "--cluster-id is empty") }
         guard let file = arguments.value("--config") ?? arguments.positional.first else {
@@ -75,17 +73,16 @@ enum StorageCommand {
                 formatted.contains(folder) ? "formatted \(folder) for cluster \(cluster)" : "\(folder) was formatted before")
         }
         for problem in node.startProblems { Diagnostics.print("warning: the node will not start yet: \(problem)") }
-        return 0
     }
 
     private static let info = CommandSpec(
-        name: "info", summary: "Print the cluster, node and directory ids of log directories.",
+        name: "info", summary: "Print the cluster, node and directory ids of log directories.", takesUnlistedArgument: true,
         details: "The exit code is 1 if a directory is not formatted or belongs to another node or cluster.",
         options: [
             OptionSpec("--config", "-c", value: "FILE", "The server.properties of the node."), CommandSpec.headersOption,
         ] + BrokerOptions.specs,
         examples: [("martlet storage info --config server.properties", "print the ids")],
-        isClient: false, run: runInfo)
+        isClient: false, runForCode: runInfo)
 
     @Sendable private static func runInfo(_ arguments: Arguments) throws -> Int32 {
         let file = arguments.value("--config") ?? arguments.positional.first

@@ -24,7 +24,7 @@ enum TryCommand {
             ("martlet cluster try", "start three nodes; clients connect to 127.0.0.1:9092"),
             ("martlet cluster try /tmp/five --ports 9092,9192,9292,9392,9492", "start five nodes with their data elsewhere"),
         ],
-        isClient: false, run: run)
+        isClient: false, runForCode: run)
 
     private static let propertiesName = "server.properties"
 

@@ -33,7 +33,7 @@ enum AmqpAccess {
             ("martlet amqp user set keda --tags monitoring --password-file secret.txt", "let an autoscaler see all queues"),
         ], run: runSetUser)
 
-    @Sendable private static func runSetUser(_ arguments: Arguments) throws -> Int32 {
+    @Sendable private static func runSetUser(_ arguments: Arguments) throws {
         let name = try arguments.required(0, "NAME")
         guard arguments.positional.count == 1 else {
             throw UsageError(description: "expected only a name; others can see arguments, so a password comes by --password-file")
@@ -61,7 +61,6 @@ enum AmqpAccess {
             session.printDiagnostic("created user \(name.printable); martlet amqp rights set lets it into a virtual host")
         }
         if let made { try TextTable.printText(made + "\n") }
-        return 0
     }
 
     private static let listUsers = CommandSpec(
@@ -75,7 +74,6 @@ enum AmqpAccess {
     ) { arguments in
         let name = try arguments.only("NAME")
         try Session(arguments).send(.delete, ["users", name])
-        return 0
     }
 
     // MARK: Rights
@@ -103,7 +101,6 @@ enum AmqpAccess {
         ]
         let fields = try names.enumerated().map { ($1, Json.string(try arguments.required($0 + 1, $1.uppercased()))) }
         try Session(arguments).send(.put, path, fields + (exchange ?? []))
-        return 0
     }
 
     private static let listRights = CommandSpec(
@@ -129,6 +126,5 @@ enum AmqpAccess {
         let list = exchange.isEmpty && !arguments.has("--topics") ? "permissions" : "topic-permissions"
         let path = [list, arguments.virtualHost, try arguments.only("USER")] + exchange
         try Session(arguments).send(.delete, path)
-        return 0
     }
 }

@@ -57,7 +57,7 @@ enum AmqpClients {
             ("martlet amqp close --user alice --reason 'new password' -y", "close all of a user"),
         ], run: runClose)
 
-    @Sendable private static func runClose(_ arguments: Arguments) throws -> Int32 {
+    @Sendable private static func runClose(_ arguments: Arguments) throws {
         let (words, user) = (arguments.positional, arguments.value("--user"))
         guard words.isEmpty == (user != nil || arguments.has("--all")) else {
             throw UsageError(description: "expected either names of connections, or --user or --all")
@@ -86,6 +86,5 @@ enum AmqpClients {
             }
         }
         session.printDiagnostic("closed \(counted(closedCount, "connection"))")
-        return 0
     }
 }

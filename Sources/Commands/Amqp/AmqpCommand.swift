@@ -35,7 +35,6 @@ package enum AmqpCommand {
         let fields = [("description", "--description"), ("tags", "--tags"), ("default_queue_type", "--default-queue-type")]
         let body = fields.map { key, option in (key, arguments.value(option).map(Json.string) ?? Json(known?[key] ?? .null)) }
         try session.send(.put, ["vhosts", name], body)
-        return 0
     }
 
     private static let listHosts = CommandSpec(
@@ -54,7 +53,6 @@ package enum AmqpCommand {
         let name = try arguments.only("NAME")
         try arguments.confirm("Delete the virtual host \(name.printable) with all its queues and messages?")
         try Session(arguments).send(.delete, ["vhosts", name])
-        return 0
     }
 
     // MARK: Policies
@@ -95,7 +93,6 @@ package enum AmqpCommand {
             ("priority", .int(try arguments.int("--priority", in: -1_000_000...1_000_000) ?? 0)),
         ]
         try Session(arguments).send(.put, [policies(arguments), arguments.virtualHost, name], fields)
-        return 0
     }
 
     private static let listPolicies = CommandSpec(
@@ -113,7 +110,6 @@ package enum AmqpCommand {
     ) { arguments in
         let name = try arguments.only("NAME")
         try Session(arguments).send(.delete, [policies(arguments), arguments.virtualHost, name])
-        return 0
     }
 
     // MARK: All definitions
@@ -127,7 +123,6 @@ package enum AmqpCommand {
         options: [OptionSpec("-p", "--vhost", value: "NAME", "Only this virtual host, without users and rights.")],
         examples: [("martlet amqp export > definitions.json", "save virtual hosts, users, rights, policies, exchanges and queues")]
     ) { arguments in
-        try arguments.requireAtMost(0)
         let session = try Session(arguments)
         let document = try session.fetch(["definitions"] + arguments.chosenHost)
         let origin = arguments.chosenHost.map { " \"\(DefinitionFile.originKey)\": \(Json.string($0).text)" }
@@ -139,6 +134,5 @@ package enum AmqpCommand {
         if let users = document["users"]?.items, !users.isEmpty, users.allSatisfy({ $0["password_hash"]?.text ?? "" == "" }) {
             session.printDiagnostic("no user has a password in this file; it needs ALTER_CONFIGS on the cluster to see the hashes")
         }
-        return 0
     }
 }

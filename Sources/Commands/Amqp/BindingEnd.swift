@@ -22,7 +22,6 @@ enum BindingEnd: String {
         ) { arguments in
             let (path, key, table) = try binding(arguments)
             try Session(arguments).send(.post, path, [("routing_key", .string(key)), ("arguments", .object(table))])
-            return 0
         }
     }
 
@@ -44,7 +43,6 @@ enum BindingEnd: String {
                 throw Failure("there is no binding with the key '\(key.printable)' and these arguments\(others)", .notFound)
             }
             try session.send(.delete, path + [found.text(of: "properties_key")])
-            return 0
         }
     }
 

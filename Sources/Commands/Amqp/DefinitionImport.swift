@@ -31,7 +31,7 @@ struct DefinitionImport {
         ]
     ) { arguments in
         var job = try DefinitionImport(arguments)
-        return try job.run()
+        try job.run()
     }
 
     /// Objects in one request, and in one that only asks for the plan.
@@ -68,7 +68,7 @@ struct DefinitionImport {
 
     private func count(_ action: String) -> Int { steps.count { $0.action == action } }
 
-    private mutating func run() throws -> Int32 {
+    private mutating func run() throws {
         for note in file.notes { session.printDiagnostic(note) }
         steps = try plan() + file.unknownKeys.map { Step(list: $0.name, note: $0.note, line: $0.line) }
         let (dueCount, skippedCount) = (steps.count(where: \.isDue), count("skip"))
@@ -80,7 +80,7 @@ struct DefinitionImport {
         guard !endsWithPlan else {
             session.printDiagnostic(
                 "\(dueCount == 0 ? "nothing" : "\(dueCount)") to create or change\(skipped); nothing was changed")
-            return 0
+            return
         }
         try arguments.confirm("Create \(count("create")) and change \(count("change")) definitions?")
         try carryOut()
@@ -89,7 +89,6 @@ struct DefinitionImport {
         let summary = "created \(count("create")) and changed \(count("change")) definitions\(skipped)"
         guard failed.isEmpty else { throw Failure("\(summary); \(failed.count) failed, which another run tries again") }
         session.printDiagnostic(summary)
-        return 0
     }
 
     /// A part of the bindings goes with the exchanges and queues that it names, so that the broker knows whether they will be there.

@@ -35,17 +35,13 @@ package enum ExchangeCommand {
         let outgoing = try session.fetch(path + ["bindings", "source"]).items
         let incoming = try session.fetch(path + ["bindings", "destination"]).items
         let bindings = outgoing + incoming.filter { $0.text(of: "source") != path[2] }
-        guard !isJson else {
-            try Json.object(facts + [("bindings", .array(bindings.map(Json.init)))]).print()
-            return 0
-        }
+        guard !isJson else { return try Json.object(facts + [("bindings", .array(bindings.map(Json.init)))]).print() }
         var table = TextTable("FACT", "VALUE")
         table.rows = facts.map { [$0.0.replacing("_", with: " "), $0.1.filledCell] }
         try TextTable.printText(table.text(withHeadings: false) + BindingEnd.table(of: bindings))
         if outgoing.isEmpty {
             session.printDiagnostic("nothing is bound to it; martlet queue bind QUEUE EXCHANGE [KEY] binds a queue")
         }
-        return 0
     }
 
     private static let declare = CommandSpec(
@@ -75,7 +71,6 @@ package enum ExchangeCommand {
             try session.send(.put, ["exchanges", arguments.virtualHost, name], fields)
             session.printDiagnostic("declared exchange \(name.printable)")
         }
-        return 0
     }
 
     private static let publish = CommandSpec(
@@ -95,7 +90,7 @@ package enum ExchangeCommand {
         let sender = try MessageSender(arguments, Session(arguments), exchange: name)
         // A wrong name fails before the input is read.
         _ = try sender.session.fetch(["exchanges", arguments.virtualHost, name])
-        return try sender.run()
+        try sender.run()
     }
 
     private static let delete = CommandSpec(
@@ -116,6 +111,5 @@ package enum ExchangeCommand {
             try session.send(.delete, path, query: [("if-unused", "\(arguments.has("--if-unused"))")])
             session.printDiagnostic("deleted exchange \(name.printable)")
         }
-        return 0
     }
 }

@@ -40,7 +40,7 @@ final class MessageSender {
         }
     }
 
-    func run() throws -> Int32 {
+    func run() throws {
         let (files, lineFiles) = (arguments.positional.dropFirst(), arguments.all("--lines"))
         do {
             for path in files.isEmpty && lineFiles.isEmpty ? ["-"] : lineFiles { try sendLines(of: path) }
@@ -54,7 +54,6 @@ final class MessageSender {
             throw Failure("\(unroutedCount) of \(counted(sentCount, "message")) reached no queue\(remedy)")
         }
         if StandardStream.error.isTerminal { session.printDiagnostic("sent \(counted(sentCount, "message"))") }
-        return 0
     }
 
     private func sendLines(of path: String) throws {

@@ -27,7 +27,7 @@ enum QueueDeclaring {
             ("martlet queue declare -p shop 'late orders' --arg x-message-ttl=60000", "declare one whose messages expire"),
         ], run: run)
 
-    @Sendable private static func run(_ arguments: Arguments) throws -> Int32 {
+    @Sendable private static func run(_ arguments: Arguments) throws {
         _ = try arguments.required(0, "QUEUE")
         let own = options.map { $0.names[0] }.first(where: arguments.has)
         let areTopics = arguments.positional.allSatisfy { TopicName.validationError(for: $0) == nil }
@@ -61,6 +61,5 @@ enum QueueDeclaring {
             }
             session.printDiagnostic("declared queue \(name.printable)")
         }
-        return 0
     }
 }

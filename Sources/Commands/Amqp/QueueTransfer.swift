@@ -17,7 +17,7 @@ enum QueueTransfer {
         ],
         examples: [("martlet queue move failed jobs -n 100", "try a hundred dead letters again")], run: runMove)
 
-    @Sendable private static func runMove(_ arguments: Arguments) throws -> Int32 {
+    @Sendable private static func runMove(_ arguments: Arguments) throws {
         try arguments.requireAtMost(2)
         let path = ["queues", arguments.virtualHost, try arguments.required(0, "SOURCE")]
         let destination = try arguments.required(1, "DESTINATION")
@@ -35,11 +35,10 @@ enum QueueTransfer {
             guard result["moved"]?.integer ?? 0 > 0, result["remaining"]?.integer ?? 0 > 0 else { break }
         }
         if movedCount == 0 { session.printDiagnostic("queue \(path[2].printable) has no message ready") }
-        return 0
     }
 
     /// Prints at most `count` messages of `queue`.
-    static func get(_ count: Int, of queue: FoundQueue, _ arguments: Arguments, _ session: Session) throws -> Int32 {
+    static func get(_ count: Int, of queue: FoundQueue, _ arguments: Arguments, _ session: Session) throws {
         let (format, isJson, keeps) = (try arguments.recordFormat(), try arguments.wantsJson(), arguments.has("--requeue"))
         // A format that cannot be filled fails before a message is taken.
         _ = try format.parts.map { try bytes(of: $0, .null, queue, format) }
@@ -68,7 +67,6 @@ enum QueueTransfer {
             break
         }
         if takenCount == 0 { session.printDiagnostic("queue \(queue.name.printable) has no message ready") }
-        return 0
     }
 
     /// The fields for key and value are those of a record, so that `publish --input json` reads them.

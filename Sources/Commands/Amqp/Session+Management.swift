@@ -41,11 +41,9 @@ extension Session {
 
 extension CommandSpec {
     static let hostOption = OptionSpec("-p", "--vhost", value: "NAME", "The virtual host. Default: /.")
-    static let yesOption = OptionSpec("-y", "--yes", "Do not ask for confirmation.")
     static let argumentOption = OptionSpec(
         "--arg", "--argument", value: "KEY=VALUE", #"An argument. Numbers, true and false are no texts; '"5"' is. May be repeated."#
     )
-    static let listOptions = [outputOption, headersOption]
     static let hostListOptions = [OptionSpec("-p", "--vhost", value: "NAME", "Only this virtual host. Default: all.")] + listOptions
 }
 
@@ -56,12 +54,6 @@ extension Arguments {
 
     /// The part of a path that narrows a list to the virtual host of `-p`.
     var chosenHost: [String] { Array(all("-p").suffix(1)) }
-
-    /// Returns the only argument.
-    func only(_ name: String) throws(UsageError) -> String {
-        try requireAtMost(1)
-        return try required(0, name)
-    }
 
     /// Returns the values of `--arg`.
     func amqpArguments() throws(UsageError) -> [(String, Json)] {
@@ -80,11 +72,9 @@ extension Arguments {
     }
 
     /// Prints the list at `path`, and returns the exit code.
-    func printList(_ path: [String], _ columns: Listing<JsonValue>.Column...) throws -> Int32 {
-        try requireAtMost(0)
+    func printList(_ path: [String], _ columns: Listing<JsonValue>.Column...) throws {
         _ = try wantsJson()
         try Listing(Session(self).fetch(path).items, columns: columns).print(self)
-        return 0
     }
 }
 

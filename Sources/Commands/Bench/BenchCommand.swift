@@ -22,9 +22,7 @@ package enum BenchCommand {
             OptionSpec("--size", "--record-size", value: "BYTES", "Size of each value. Default: 100."),
             OptionSpec("--throughput", value: "N", "Records per second. Default: as many as possible."),
             OptionSpec("--acks", value: "ACKS", choices: ["0", "1", "all"], "Acknowledgements: 0, 1 or all (default)."),
-            OptionSpec(
-                "-z", "--compression", value: "CODEC", choices: ["none", "gzip", "snappy", "lz4", "zstd"],
-                "Compress batches: none (default), gzip, snappy, lz4 or zstd."),
+            CommandSpec.compressionOption,
             OptionSpec("--batch-size", value: "BYTES", "Limit of a batch before compression. Default: 524288."),
             OptionSpec("--linger", value: "TIME", "Time that a batch waits for more records. Default: 5ms."),
         ],

@@ -14,14 +14,13 @@ struct ConsumeBench {
     private let bytesMax: Int
 
     init(_ arguments: Arguments) throws {
-        topic = try arguments.required(0, "TOPIC")
-        try arguments.requireAtMost(1)
+        topic = try arguments.only("TOPIC")
         countMax = try arguments.int("-n", in: 1...Int.max) ?? .max
         bytesMax = try arguments.int("--fetch-max-bytes", in: 1...(1 << 30)) ?? 32 << 20
         session = try Session(arguments)
     }
 
-    func run() throws -> Int32 {
+    func run() throws {
         let partitions = try session.admin { $0.topic(topic, completion: $1) }.topicPartitions
         let offsets = try Failure.wrapping { try session.offsetsByPartition(partitions.with([.start, .end])) }
         var (positions, ends) = ([(partition: TopicPartition, offset: Offset)](), [TopicPartition: Offset]())
@@ -30,11 +29,10 @@ struct ConsumeBench {
             positions.append((partition, start))
             ends[partition] = end
         }
-        return try read(positions, until: ends)
+        try read(positions, until: ends)
     }
 
-    private func read(_ starts: [(partition: TopicPartition, offset: Offset)], until ends: [TopicPartition: Offset]) throws -> Int32
-    {
+    private func read(_ starts: [(partition: TopicPartition, offset: Offset)], until ends: [TopicPartition: Offset]) throws {
         let clock = SystemClock()
         let start = clock.now
         var (positions, records, bytes, times, shownAt) = (starts, 0, 0, LatencyCounts(), start)
@@ -59,6 +57,5 @@ struct ConsumeBench {
         }
         let rate = BenchCommand.rate(records, bytes, "read", in: clock.now - start)
         try TextTable.printText("\(rate), \(times.count) fetches: \(BenchCommand.percentiles(times)).\n")
-        return 0
     }
 }

@@ -87,8 +87,7 @@ final class ProduceBench {
     private let settings: ProducerSettings
 
     init(_ arguments: Arguments) throws {
-        topic = try arguments.required(0, "TOPIC")
-        try arguments.requireAtMost(1)
+        topic = try arguments.only("TOPIC")
         count = try arguments.int("-n", in: 1...Int(Int32.max)) ?? 1_000_000
         size = try arguments.int("--size", in: 1...(64 << 20)) ?? 100
         // Kafka's tool has -1 for no limit.
@@ -97,7 +96,7 @@ final class ProduceBench {
         session = try Session(arguments)
     }
 
-    func run() throws -> Int32 {
+    func run() throws {
         let (name, settings, count, size, throughput) = (topic, settings, count, size, throughput)
         let _: TopicInfo = try session.admin { $0.topic(name, completion: $1) }
         let reports = WaitingQueue<Progress>()
@@ -122,7 +121,7 @@ final class ProduceBench {
                 try TextTable.printText(
                     "\(rate), \(BenchCommand.text(times.average)) avg latency, \(BenchCommand.text(times.longest)) max latency, "
                         + BenchCommand.percentiles(times) + ".\n")
-                return 0
+                return
             }
         }
     }

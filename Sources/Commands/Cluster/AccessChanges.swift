@@ -23,8 +23,7 @@ extension AccessCommand {
             ("martlet acl add --deny '*' --operation delete --topic orders", "let nobody delete the topic"),
         ], run: runAdd)
 
-    @Sendable private static func runAdd(_ arguments: Arguments) throws -> Int32 {
-        try arguments.requireAtMost(0)
+    @Sendable private static func runAdd(_ arguments: Arguments) throws {
         let allowed = try arguments.all("--allow").map { (Permission.allow, try principal($0)) }
         let principals = try allowed + arguments.all("--deny").map { (Permission.deny, try principal($0)) }
         guard !principals.isEmpty else {
@@ -56,7 +55,6 @@ extension AccessCommand {
         let made = rules
         try session.admin { $0.createRules(made, completion: $1) }
         for rule in made { session.printDiagnostic("created: \(rule)") }
-        return 0
     }
 
     // MARK: Remove
@@ -103,8 +101,7 @@ extension AccessCommand {
         return filters
     }
 
-    @Sendable private static func runRemove(_ arguments: Arguments) throws -> Int32 {
-        try arguments.requireAtMost(0)
+    @Sendable private static func runRemove(_ arguments: Arguments) throws {
         guard removeOptions.contains(where: { option in option.names.contains { arguments.has($0) } }) else {
             throw UsageError(
                 description:
@@ -116,6 +113,5 @@ extension AccessCommand {
         let deleted = try session.admin { $0.deleteRules(filters, completion: $1) }
         guard !deleted.isEmpty else { throw Failure("no access rule matches", .notFound) }
         for rule in deleted { session.printDiagnostic("deleted: \(rule)") }
-        return 0
     }
 }

@@ -23,7 +23,7 @@ extension AccessCommand {
                 "martlet acl explain alice describe cluster --host 10.1.2.3",
                 "say whether alice may describe the cluster from this address"
             ),
-        ], run: runExplain)
+        ], runForCode: runExplain)
 
     private static func resource(_ text: String) throws(UsageError) -> Resource {
         let parts = text.split(separator: ":", maxSplits: 1, omittingEmptySubsequences: false).map(String.init)

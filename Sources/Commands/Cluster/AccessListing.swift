@@ -14,7 +14,7 @@ extension AccessCommand {
             OptionSpec("--principal", value: "USER", "Only rules that name this user."),
             OptionSpec("--permission", value: "KIND", choices: ["allow", "deny"], "Only rules of this kind."),
             operationOption,
-        ] + resourceOptions + [CommandSpec.outputOption, CommandSpec.headersOption],
+        ] + resourceOptions + CommandSpec.listOptions,
         examples: [
             ("martlet acl list --topic orders", "print the rules that count for a topic"),
             ("martlet acl list --principal alice -o json", "print the rules for a user as JSON"),
@@ -35,8 +35,7 @@ extension AccessCommand {
             permission: kind.flatMap { Permission($0) })
     }
 
-    @Sendable private static func runList(_ arguments: Arguments) throws -> Int32 {
-        try arguments.requireAtMost(0)
+    @Sendable private static func runList(_ arguments: Arguments) throws {
         let filter = try filter(arguments)
         let words = arguments.all("--operation").flatMap { $0.split(separator: ",") }
         let operations = try words.map { name throws(UsageError) in
@@ -51,7 +50,6 @@ extension AccessCommand {
         if !operations.isEmpty { rules.removeAll { !operations.contains($0.operation) } }
         try TextTable.printText(
             isJson ? Json.array(rules.map(json)).text + "\n" : table(rules).text(withHeadings: !arguments.has("--no-headers")))
-        return 0
     }
 
     private static func table(_ rules: [AccessRule]) -> TextTable {

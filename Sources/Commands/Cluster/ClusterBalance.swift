@@ -12,7 +12,7 @@ enum ClusterBalance {
             Prints the plan of the active controller, with the reason and the cost of each move. It changes nothing. With
             martlet.balance=suggest the controller only plans; with martlet.balance=on it carries the plan out, a few moves at a time.
             """,
-        options: [CommandSpec.outputOption, CommandSpec.headersOption],
+        options: CommandSpec.listOptions,
         examples: [
             ("martlet cluster set martlet.balance=suggest", "let the controller measure and plan"),
             ("martlet cluster balance", "print the plan"),
@@ -20,8 +20,7 @@ enum ClusterBalance {
         ],
         run: run)
 
-    @Sendable private static func run(_ arguments: Arguments) throws -> Int32 {
-        try arguments.requireAtMost(0)
+    @Sendable private static func run(_ arguments: Arguments) throws {
         let wantsJson = try arguments.wantsJson()
         let session = try Session(arguments)
         let found: BalanceReport? = try session.admin { $0.describeBalance(completion: $1) }
@@ -30,7 +29,6 @@ enum ClusterBalance {
                 "no broker knows the balance: they run Apache Kafka or an older release; martlet cluster reassign moves partitions")
         }
         if wantsJson { try json(report).print() } else { try print(report, arguments) }
-        return 0
     }
 
     // MARK: For people

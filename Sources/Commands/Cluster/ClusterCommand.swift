@@ -27,7 +27,7 @@ package enum ClusterCommand {
         ],
         run: runMetrics)
 
-    @Sendable private static func runMetrics(_ arguments: Arguments) throws -> Int32 {
+    @Sendable private static func runMetrics(_ arguments: Arguments) throws {
         _ = try arguments.wantsJson()
         let wanted = try arguments.int("--node", in: 0...Int(Int32.max)).map { NodeId(Int32(clamping: $0)) }
         let session = try Session(arguments)
@@ -48,16 +48,14 @@ package enum ClusterCommand {
             .both("NODE", "node") { .int($0.node.rawValue) }, .both("METRIC", "name") { .string($0.name) },
             .both("VALUE", "value") { .number($0.value) }
         ).print(arguments)
-        return 0
     }
 
     private static let quorum = CommandSpec(
         name: "quorum", summary: "Print the leader, voters and observers of the metadata quorum with their lag.",
-        options: [CommandSpec.outputOption, CommandSpec.headersOption],
+        options: CommandSpec.listOptions,
         examples: [("martlet cluster quorum", "print the lag of each voter and observer")], run: runQuorum)
 
-    @Sendable private static func runQuorum(_ arguments: Arguments) throws -> Int32 {
-        try arguments.requireAtMost(0)
+    @Sendable private static func runQuorum(_ arguments: Arguments) throws {
         _ = try arguments.wantsJson()
         let session = try Session(arguments)
         let quorum: QuorumDescription = try session.admin { $0.describeQuorum(completion: $1) }
@@ -73,7 +71,6 @@ package enum ClusterCommand {
                 ("highWatermark", .number("\(quorum.highWatermark)")), ("replicas", $0),
             ])
         }
-        return 0
     }
 
     private static func role(_ replica: QuorumDescription.Replica, _ quorum: QuorumDescription) -> String {

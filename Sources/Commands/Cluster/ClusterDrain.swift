@@ -44,7 +44,7 @@ enum ClusterDrain {
         ],
         run: runDecommission)
 
-    @Sendable private static func runDrain(_ arguments: Arguments) throws -> Int32 {
+    @Sendable private static func runDrain(_ arguments: Arguments) throws {
         try arguments.requireAtMost(1)
         let broker = try arguments.node(0)
         let session = try Session(arguments)
@@ -54,15 +54,14 @@ enum ClusterDrain {
         var plan = try state.plan(session)
         arguments.has("--replicas") ? plan.moveReplicas(from: broker) : plan.moveLeaders(from: broker)
         let moves = PlannedMoves(plan: plan)
-        guard try moves.show(session, arguments) else { return 0 }
+        guard try moves.show(session, arguments) else { return }
         try keepDrained(broker, of: arguments.has("--replicas") ? .replicas : .leaders, session)
-        guard try moves.execute(session, arguments) else { return 0 }
+        guard try moves.execute(session, arguments) else { return }
         guard try moves.elect(session) else { throw Failure("broker \(broker) still leads some partitions") }
         guard plan.stuck.isEmpty else {
             throw Failure("broker \(broker) keeps \(plan.stuck.count) partitions that no other broker can take")
         }
         session.printDiagnostic("broker \(broker) is drained")
-        return 0
     }
 
     /// The broker's setting for what the balance keeps away from it.
@@ -83,17 +82,15 @@ enum ClusterDrain {
         session.printDiagnostic("the balance keeps \(drain.rawValue) away from broker \(broker) from now on; --cancel reverts this")
     }
 
-    private static func cancelDrain(_ broker: NodeId, _ session: Session, _ arguments: Arguments) throws -> Int32 {
+    private static func cancelDrain(_ broker: NodeId, _ session: Session, _ arguments: Arguments) throws {
         guard !arguments.has("--dry-run") else {
-            session.printDiagnostic("the balance would use broker \(broker) again; nothing was changed")
-            return 0
+            return session.printDiagnostic("the balance would use broker \(broker) again; nothing was changed")
         }
         try alter(broker, ConfigChange(drainKey, .delete, nil), by: .any, session)
         session.printDiagnostic("broker \(broker) is no longer drained; it gets leaders and replicas if martlet.balance is on")
-        return 0
     }
 
-    @Sendable private static func runDecommission(_ arguments: Arguments) throws -> Int32 {
+    @Sendable private static func runDecommission(_ arguments: Arguments) throws {
         try arguments.requireAtMost(1)
         let broker = try arguments.node(0)
         let session = try Session(arguments)
@@ -107,24 +104,23 @@ enum ClusterDrain {
             if plan.moves.isEmpty, plan.pending.isEmpty {
                 session.printDiagnostic("broker \(broker) has no replicas; --execute unregisters it")
             }
-            return 0
+            return
         }
         guard plan.stuck.isEmpty else { throw Failure("some replicas cannot be moved; nothing was changed") }
         if state.nodes.contains(where: { $0.broker.id == broker && !$0.isFenced }) { cordon(broker, session) }
-        guard try moves.execute(session, arguments) else { return 0 }
+        guard try moves.execute(session, arguments) else { return }
         try moves.elect(session)
-        guard try moveRemainingReplicas(broker, session, arguments) else { return 0 }
+        guard try moveRemainingReplicas(broker, session, arguments) else { return }
         // The broker must still run: of two voters, neither can remove the other alone.
         try removeVoter(broker, session)
         try awaitStopped(broker, session, try arguments.duration("--wait") ?? .seconds(600))
-        guard try moveRemainingReplicas(broker, session, arguments) else { return 0 }
+        guard try moveRemainingReplicas(broker, session, arguments) else { return }
         // The node may have joined the voters again by itself.
         try removeVoter(broker, session)
         // Another broker may get the same id later, and must be neither cordoned nor drained.
         for key in [cordonKey, drainKey] { try? alter(broker, ConfigChange(key, .delete, nil), by: .any, session) }
         try session.admin { $0.unregister(broker, completion: $1) }
         session.printDiagnostic("broker \(broker) was removed from the cluster")
-        return 0
     }
 
     /// The broker's setting for log directories that get no new replicas (KIP-1066).
@@ -137,14 +133,12 @@ enum ClusterDrain {
     }
 
     /// Removes the cordon of an interrupted decommission.
-    private static func cancelDecommission(_ broker: NodeId, _ session: Session, _ arguments: Arguments) throws -> Int32 {
+    private static func cancelDecommission(_ broker: NodeId, _ session: Session, _ arguments: Arguments) throws {
         guard !arguments.has("--dry-run") else {
-            session.printDiagnostic("broker \(broker) would get new replicas again; nothing was changed")
-            return 0
+            return session.printDiagnostic("broker \(broker) would get new replicas again; nothing was changed")
         }
         try alter(broker, ConfigChange(cordonKey, .delete, nil), by: .any, session)
         session.printDiagnostic("broker \(broker) gets new replicas again; replicas that were moved away stay on the other brokers")
-        return 0
     }
 
     /// Cordons the broker, so that new topics have no replicas on it. If the cluster does not support the setting, the command

@@ -14,14 +14,12 @@ enum ClusterElect {
             leader of a partition without a leader, even if it is not in sync: records that only other replicas have are lost.
             The command asks for confirmation first.
             """,
-        options: [
-            OptionSpec("-y", "--yes", "Do not ask for confirmation."), CommandSpec.outputOption, CommandSpec.headersOption,
-        ],
+        options: [CommandSpec.yesOption] + CommandSpec.listOptions,
         examples: [
             ("martlet cluster elect preferred", "give restarted brokers their leadership back"),
             ("martlet cluster elect unclean logs:3", "accept data loss when all in-sync replicas are lost"),
         ],
-        run: run)
+        runForCode: run)
 
     @Sendable private static func run(_ arguments: Arguments) throws -> Int32 {
         let kind: ElectionType

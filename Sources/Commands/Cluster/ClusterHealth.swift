@@ -28,15 +28,14 @@ enum ClusterHealth {
             ("martlet cluster health -q --wait 2m", "wait before you restart the next node"),
             ("martlet cluster health --node", "check whether the node of this machine serves clients"),
         ],
-        run: runHealth)
+        runForCode: runHealth)
 
     static let status = CommandSpec(
         name: "status", aliases: ["info"], summary: "Print counts of brokers, topics, partitions and replicas.",
-        options: [CommandSpec.outputOption, CommandSpec.headersOption],
+        options: CommandSpec.listOptions,
         examples: [("martlet cluster status", "print the counts")], run: runStatus)
 
     @Sendable private static func runHealth(_ arguments: Arguments) throws -> Int32 {
-        try arguments.requireAtMost(0)
         if arguments.has("--node") { return try NodeHealth.run(arguments) }
         let json = try arguments.wantsJson()
         let waitLimit = try arguments.duration("--wait") ?? .zero
@@ -94,8 +93,7 @@ enum ClusterHealth {
         ])
     }
 
-    @Sendable private static func runStatus(_ arguments: Arguments) throws -> Int32 {
-        try arguments.requireAtMost(0)
+    @Sendable private static func runStatus(_ arguments: Arguments) throws {
         let json = try arguments.wantsJson()
         let session = try Session(arguments)
         let state = try ClusterState(session)
@@ -111,12 +109,11 @@ enum ClusterHealth {
         ]
         if json {
             try Json.object(figures.map { ($0.name, $0.value) }).print()
-            return 0
+            return
         }
         var table = TextTable("FIGURE", "VALUE")
         table.rows = figures.map { [$0.name, $0.text] }
         try table.print(arguments)
-        return 0
     }
 
     private static func figure(_ name: String, _ count: Int) -> (name: String, value: Json, text: String) {

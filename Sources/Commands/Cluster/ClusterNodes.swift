@@ -9,7 +9,7 @@ enum ClusterNodes {
     static let spec = CommandSpec(
         name: "nodes", summary: "List the brokers with their states and numbers of leaders and replicas.",
         details: "A cordoned broker gets no new replicas in any log directory.",
-        options: [CommandSpec.outputOption, CommandSpec.headersOption],
+        options: CommandSpec.listOptions,
         examples: [
             ("martlet cluster nodes", "print the brokers"), ("martlet cluster nodes -o json", "print the brokers as JSON"),
         ],
@@ -36,8 +36,7 @@ enum ClusterNodes {
         }
     }
 
-    @Sendable private static func run(_ arguments: Arguments) throws -> Int32 {
-        try arguments.requireAtMost(0)
+    @Sendable private static func run(_ arguments: Arguments) throws {
         _ = try arguments.wantsJson()
         let session = try Session(arguments)
         let state = try ClusterState(session)
@@ -54,6 +53,5 @@ enum ClusterNodes {
             .both("REPLICAS", "replicas") { .int($0.replicas) }, .both("IN-SYNC", "inSync") { .int($0.inSync) },
             .table("ROLE", \.role)
         ).print(arguments)
-        return 0
     }
 }

@@ -35,7 +35,7 @@ enum ClusterReassign {
         ],
         run: run)
 
-    @Sendable private static func run(_ arguments: Arguments) throws -> Int32 {
+    @Sendable private static func run(_ arguments: Arguments) throws {
         var wanted: [(TopicPartition, [NodeId])] = []
         var folders: [FolderMove] = []
         for text in arguments.all("--assign") { wanted.append(try assignment(text)) }
@@ -64,7 +64,7 @@ enum ClusterReassign {
         }
         let moves = PlannedMoves(plan: plan, folders: folders, changesFactor: allowed == nil || factor != nil)
         let throttle = try ReassignThrottle(arguments, plan.moves + plan.pending)
-        guard try moves.show(session, arguments) else { return 0 }
+        guard try moves.show(session, arguments) else { return }
         guard plan.stuck.isEmpty else { throw Failure("some partitions cannot be moved; nothing was changed") }
         try throttle?.begin(session)
         let isOver = try moves.execute(session, arguments)
@@ -74,10 +74,9 @@ enum ClusterReassign {
         } else if throttle != nil {
             session.printDiagnostic("the reassignments stay throttled; remove the throttle afterwards with --clear-throttle")
         }
-        return 0
     }
 
-    private static func clearThrottle(_ session: Session, _ arguments: Arguments) throws -> Int32 {
+    private static func clearThrottle(_ session: Session, _ arguments: Arguments) throws {
         let state = try ClusterState(session)
         let names = arguments.positional
         try state.requireTopics(names)
@@ -86,18 +85,16 @@ enum ClusterReassign {
         guard !arguments.has("--dry-run") else {
             session.printDiagnostic(
                 "the throttles of \(topics.count) topics and \(brokers.count) brokers would be removed; nothing was changed")
-            return 0
+            return
         }
         try ReassignThrottle.clear(session, topics: topics, brokers: brokers)
         session.printDiagnostic("the throttle was removed")
-        return 0
     }
 
-    private static func list(_ session: Session, _ arguments: Arguments) throws -> Int32 {
+    private static func list(_ session: Session, _ arguments: Arguments) throws {
         let moves = try moves(session, arguments)
         try show(moves, arguments)
         if moves.isEmpty { session.printDiagnostic("there are no reassignments in progress") }
-        return 0
     }
 
     private static func show(_ moves: [OngoingReassignment], _ arguments: Arguments) throws {
@@ -111,18 +108,17 @@ enum ClusterReassign {
         ).print(arguments)
     }
 
-    private static func cancel(_ session: Session, _ arguments: Arguments) throws -> Int32 {
+    private static func cancel(_ session: Session, _ arguments: Arguments) throws {
         let moves = try moves(session, arguments)
         guard !arguments.has("--dry-run") else {
             try show(moves, arguments)
             session.printDiagnostic("\(moves.count) reassignments would be cancelled; nothing was changed")
-            return 0
+            return
         }
         let targets = moves.map { (partition: $0.partition, replicas: [NodeId]?.none) }
         let outcomes: [PartitionOutcome] = try session.admin { $0.reassign(targets, completion: $1) }
         if let error = outcomes.compactMap(\.error).first { throw Failure(error) }
         session.printDiagnostic("\(outcomes.count) reassignments cancelled")
-        return 0
     }
 
     /// Returns the reassignments in progress of the given topics, or of all.

@@ -29,7 +29,7 @@ package enum ConfigCommand {
         ],
         isClient: false, run: run)
 
-    @Sendable private static func run(_ arguments: Arguments) throws -> Int32 {
+    @Sendable private static func run(_ arguments: Arguments) throws {
         let json = try arguments.wantsJson()
         let node: NodeConfiguration
         do {
@@ -49,7 +49,6 @@ package enum ConfigCommand {
         ).print(arguments) {
             .object([("valid", .bool(true)), ("warnings", .array(node.warnings.map(Json.string))), ("values", $0)])
         }
-        return 0
     }
 
     /// Returns the first problem as `error`, and all problems as `errors`.

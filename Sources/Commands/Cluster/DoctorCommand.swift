@@ -15,7 +15,7 @@ package enum DoctorCommand {
             """,
         options: [CommandSpec.outputOption],
         examples: [("martlet doctor", "check the cluster"), ("martlet doctor -o json", "print the findings as JSON")],
-        run: run)
+        runForCode: run)
 
     /// A difference from a safe set-up.
     struct Finding {
@@ -28,7 +28,6 @@ package enum DoctorCommand {
     }
 
     @Sendable private static func run(_ arguments: Arguments) throws -> Int32 {
-        try arguments.requireAtMost(0)
         let json = try arguments.wantsJson()
         let session = try Session(arguments)
         let findings = try DoctorChecks(session).findings

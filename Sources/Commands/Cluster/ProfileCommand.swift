@@ -39,9 +39,8 @@ package enum ProfileCommand {
             || ["sasl.jaas.config", "ssl.key.pem", "ssl.keystore.key"].contains(key)
     }
 
-    @Sendable private static func runAdd(_ arguments: Arguments) throws -> Int32 {
-        let name = try arguments.required(0, "NAME")
-        try arguments.requireAtMost(1)
+    @Sendable private static func runAdd(_ arguments: Arguments) throws {
+        let name = try arguments.only("NAME")
         try Profiles.check(name)
         for pair in arguments.all("-X") {
             let key = String(pair.prefix { $0 != "=" })
@@ -83,7 +82,6 @@ package enum ProfileCommand {
         if isFirst { try profiles.use(name) }
         let state = profiles.current == name ? "commands use it" : "martlet profile use \(name.shellWord) makes commands use it"
         if !arguments.has("-q") { Diagnostics.print("saved the profile \(name); \(state)") }
-        return 0
     }
 
     /// Makes relative paths absolute, since commands use a profile from any directory.
@@ -106,16 +104,14 @@ package enum ProfileCommand {
         let profiles = try Profiles()
         if let name = arguments.positional.first { try profiles.require(name) }
         try profiles.use(arguments.positional.first)
-        return 0
     }
 
     private static let list = CommandSpec(
         name: "list", aliases: ["ls"], summary: "List the profiles, without passwords.",
-        options: [CommandSpec.outputOption, CommandSpec.headersOption], examples: [("martlet profile list", "print all profiles")],
+        options: CommandSpec.listOptions, examples: [("martlet profile list", "print all profiles")],
         isClient: false, run: runList)
 
-    @Sendable private static func runList(_ arguments: Arguments) throws -> Int32 {
-        try arguments.requireAtMost(0)
+    @Sendable private static func runList(_ arguments: Arguments) throws {
         let profiles = try Profiles()
         let current = profiles.current
         let rows = try profiles.names.map { name in (name, try Arguments.properties(ofFile: profiles.path(of: name))) }
@@ -126,16 +122,13 @@ package enum ProfileCommand {
             .table("BROKERS") { $0.1["bootstrap.servers"] ?? "-" }, .table("PROTOCOL") { $0.1["security.protocol"] ?? "PLAINTEXT" },
             .table("USER") { $0.1["sasl.username"] ?? "-" }
         ).print(arguments)
-        return 0
     }
 
     private static let remove = CommandSpec(
         name: "remove", aliases: ["rm", "delete"], summary: "Delete a profile with its passwords.", arguments: "NAME",
         examples: [("martlet profile remove test", "delete a profile")], isClient: false
     ) { arguments in
-        let name = try arguments.required(0, "NAME")
-        try arguments.requireAtMost(1)
+        let name = try arguments.only("NAME")
         try Profiles().remove(name)
-        return 0
     }
 }

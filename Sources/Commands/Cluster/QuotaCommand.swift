@@ -127,8 +127,7 @@ package enum QuotaCommand {
         return value
     }
 
-    @Sendable private static func runSet(_ arguments: Arguments) throws -> Int32 {
-        try arguments.requireAtMost(0)
+    @Sendable private static func runSet(_ arguments: Arguments) throws {
         let names = try requiredEntity(arguments)
         var values: [String: Double?] = [:]
         for quota in quotas {
@@ -150,14 +149,13 @@ package enum QuotaCommand {
             guard let value = wanted[quota.key].flatMap(\.self) else { continue }
             session.printDiagnostic("\(quota.name) of \(text(names)): \(quota.text(value))")
         }
-        return 0
     }
 
     // MARK: List
 
     private static let list = CommandSpec(
         name: "list", aliases: ["ls"], summary: "List the limits, all or those of some clients.",
-        options: entityOptions + [CommandSpec.outputOption, CommandSpec.headersOption],
+        options: entityOptions + CommandSpec.listOptions,
         examples: [
             ("martlet quota list", "print all limits"),
             ("martlet quota list --user alice", "print those for a user and its client ids"),
@@ -168,8 +166,7 @@ package enum QuotaCommand {
             .filter { info in names.allSatisfy { type, name in info.names[type].map { $0 == name } ?? false } }
     }
 
-    @Sendable private static func runList(_ arguments: Arguments) throws -> Int32 {
-        try arguments.requireAtMost(0)
+    @Sendable private static func runList(_ arguments: Arguments) throws {
         let names = try entity(arguments)
         let rows = try found(try Session(arguments), of: names).flatMap { info in
             info.values.sorted { $0.key < $1.key }.map { (names: info.names, key: $0.key, value: $0.value) }
@@ -185,7 +182,6 @@ package enum QuotaCommand {
             .both("LIMIT", "limit", { .number(text($0.value)) }, cell: { quota($0)?.text($0.value) ?? text($0.value) }),
         ]
         try Listing(rows, columns: entities + others).print(arguments)
-        return 0
     }
 
     // MARK: Remove
@@ -198,7 +194,7 @@ package enum QuotaCommand {
             ("martlet quota remove --user alice fetch", "remove one of them"),
         ], run: runRemove)
 
-    @Sendable private static func runRemove(_ arguments: Arguments) throws -> Int32 {
+    @Sendable private static func runRemove(_ arguments: Arguments) throws {
         let names = try requiredEntity(arguments)
         var wanted: [String] = []
         for word in arguments.positional {
@@ -216,6 +212,5 @@ package enum QuotaCommand {
         }
         let shown = removed.map { key in quotas.first { $0.key == key }?.name ?? key }
         session.printDiagnostic("removed from \(text(names)): \(shown.joined(separator: ", "))")
-        return 0
     }
 }

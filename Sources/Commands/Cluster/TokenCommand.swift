@@ -26,8 +26,7 @@ package enum TokenCommand {
             ("martlet token create --renewer scheduler --max-life 2d", "let another user renew the token"),
         ], run: runCreate)
 
-    @Sendable private static func runCreate(_ arguments: Arguments) throws -> Int32 {
-        try arguments.requireAtMost(0)
+    @Sendable private static func runCreate(_ arguments: Arguments) throws {
         let (life, isJson) = (try arguments.duration("--max-life"), try arguments.wantsJson())
         let session = try Session(arguments)
         let token = try session.admin {
@@ -48,7 +47,6 @@ package enum TokenCommand {
                 "sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username=\"\(token.id)\""
                     + " password=\"\(secret)\" tokenauth=\"true\";\n")
         }
-        return 0
     }
 
     private static func fields(of token: DelegationTokenInfo) -> [(String, Json)] {
@@ -82,9 +80,8 @@ package enum TokenCommand {
     private typealias Change =
         @Sendable (Admin, [UInt8], Duration?, @escaping ResultHandler<Timestamp>) -> Void
 
-    private static func change(_ arguments: Arguments, _ option: String, _ change: @escaping Change) throws -> Int32 {
-        let id = try arguments.required(0, "ID")
-        try arguments.requireAtMost(1)
+    private static func change(_ arguments: Arguments, _ option: String, _ change: @escaping Change) throws {
+        let id = try arguments.only("ID")
         let period = try arguments.duration(option)
         let session = try Session(arguments)
         guard let token = try tokens(session).first(where: { $0.id == id }) else {
@@ -92,20 +89,18 @@ package enum TokenCommand {
         }
         let end = try session.admin { admin, done in change(admin, token.secret, period, done) }
         session.printDiagnostic("token \(id) is valid until \(TimeExpression.text(end))")
-        return 0
     }
 
     private static let list = CommandSpec(
         name: "list", aliases: ["ls"], summary: "List the tokens that you may see.",
-        options: [CommandSpec.outputOption, CommandSpec.headersOption],
+        options: CommandSpec.listOptions,
         examples: [("martlet token list", "print your tokens, and those that you may renew")], run: runList)
 
     private static func tokens(_ session: Session) throws -> [DelegationTokenInfo] {
         try session.admin { $0.listTokens(completion: $1) }
     }
 
-    @Sendable private static func runList(_ arguments: Arguments) throws -> Int32 {
-        try arguments.requireAtMost(0)
+    @Sendable private static func runList(_ arguments: Arguments) throws {
         let tokens = try tokens(try Session(arguments))
         if try arguments.wantsJson() {
             try Json.array(tokens.map { .object(fields(of: $0)) }).print()
@@ -119,6 +114,5 @@ package enum TokenCommand {
             }
             try table.print(arguments)
         }
-        return 0
     }
 }

@@ -32,8 +32,7 @@ package enum TransactionCommand {
         text.split(separator: "-").map { $0.prefix(1).uppercased() + $0.dropFirst() }.joined()
     }
 
-    @Sendable private static func runList(_ arguments: Arguments) throws -> Int32 {
-        try arguments.requireAtMost(0)
+    @Sendable private static func runList(_ arguments: Arguments) throws {
         let states = try arguments.choices("--state", of: states).map(stateName)
         let age = try arguments.duration("--older-than")
         let found: [ListedTransactionalId] = try Session(arguments).admin {
@@ -44,7 +43,6 @@ package enum TransactionCommand {
             .both("ID", "transactionalId") { .string($0.transactionalId) }, .both("PRODUCER", "producerId") { .int($0.producerId) },
             .both("STATE", "state") { .string($0.state) }, .both("COORDINATOR", "coordinator") { .int($0.coordinator.rawValue) }
         ).print(arguments)
-        return 0
     }
 
     // MARK: Describe
@@ -54,13 +52,13 @@ package enum TransactionCommand {
         arguments: "ID…", options: [CommandSpec.outputOption],
         examples: [("martlet transaction describe payments-1", "print what a producer has open")], run: runDescribe)
 
-    @Sendable private static func runDescribe(_ arguments: Arguments) throws -> Int32 {
+    @Sendable private static func runDescribe(_ arguments: Arguments) throws {
         _ = try arguments.required(0, "ID")
         let session = try Session(arguments)
         let found = try arguments.positional.map { try session.transaction($0) }
         if try arguments.wantsJson() {
             try Json.array(found.map { .object(fields(of: $0)) }).print()
-            return 0
+            return
         }
         for entry in found {
             var table = TextTable("", "")
@@ -72,7 +70,6 @@ package enum TransactionCommand {
             ]
             try TextTable.printText(table.text(withHeadings: false))
         }
-        return 0
     }
 
     private static func fields(of entry: DescribedTransaction) -> [(String, Json)] {
@@ -104,8 +101,7 @@ package enum TransactionCommand {
         ],
         examples: [("martlet transaction find-hanging", "search the whole cluster")], run: runFindHanging)
 
-    @Sendable private static func runFindHanging(_ arguments: Arguments) throws -> Int32 {
-        try arguments.requireAtMost(0)
+    @Sendable private static func runFindHanging(_ arguments: Arguments) throws {
         let session = try Session(arguments)
         let age = try arguments.duration("--older-than") ?? .seconds(900)
         let found = try session.hangingTransactions(in: arguments.all("--topic"), age: age)
@@ -117,7 +113,6 @@ package enum TransactionCommand {
             .table("LAST RECORD") { TimeExpression.text($0.lastTimestamp) }
         ).print(arguments)
         if found.isEmpty, try !arguments.wantsJson() { session.printDiagnostic("no transaction hangs") }
-        return 0
     }
 
     // MARK: Abort
@@ -137,7 +132,7 @@ package enum TransactionCommand {
             ("martlet transaction abort --partition orders:3 --start 1042", "end a transaction that hangs"),
         ], run: runAbort)
 
-    @Sendable private static func runAbort(_ arguments: Arguments) throws -> Int32 {
+    @Sendable private static func runAbort(_ arguments: Arguments) throws {
         try arguments.requireAtMost(1)
         guard let text = arguments.value("--partition") else {
             let id = try arguments.required(0, "ID")
@@ -145,13 +140,12 @@ package enum TransactionCommand {
             // The id must exist: the coordinator would create an unknown one.
             let known = try session.transaction(id)
             guard known.state == "Ongoing" else {
-                session.printDiagnostic("\(id.printable) has no open transaction; its state is \(known.state)")
-                return 0
+                return session.printDiagnostic("\(id.printable) has no open transaction; its state is \(known.state)")
             }
             let link = session.link(to: id, .transactions)
             try session.admin { $0.fenceProducer(link.value, completion: $1) }
             session.printDiagnostic("the transaction of \(id.printable) is aborted, and its producer is fenced")
-            return 0
+            return
         }
         guard arguments.positional.isEmpty else { throw UsageError(description: "expected either an ID or --partition") }
         guard let colon = text.lastIndex(where: { ":-".contains($0) }), let number = Int32(text[text.index(after: colon)...]) else {
@@ -168,7 +162,6 @@ package enum TransactionCommand {
         }
         try session.admin { $0.abort(found, completion: $1) }
         session.printDiagnostic("the transaction in \(partition) is aborted")
-        return 0
     }
 }
 

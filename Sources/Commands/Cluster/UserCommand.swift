@@ -37,9 +37,8 @@ package enum UserCommand {
         return [mechanism]
     }
 
-    @Sendable private static func runCreate(_ arguments: Arguments) throws -> Int32 {
-        let name = try arguments.required(0, "NAME")
-        try arguments.requireAtMost(1)
+    @Sendable private static func runCreate(_ arguments: Arguments) throws {
+        let name = try arguments.only("NAME")
         let iterations = try arguments.int("--iterations", in: ScramMechanism.iterations) ?? ScramCredential.usualIterations
         let mechanisms = try mechanisms(arguments)
         let given = try arguments.value("--password-file").map(PasswordFile.password)
@@ -55,20 +54,18 @@ package enum UserCommand {
         try session.admin { $0.alterUser(name, passwords: passwords, removed: [], completion: $1) }
         session.printDiagnostic("user \(name) can log in with \(mechanisms.map(\.name).joined(separator: " and "))")
         if given == nil { try TextTable.printText(made + "\n") }
-        return 0
     }
 
     private static let list = CommandSpec(
         name: "list", aliases: ["ls"], summary: "List the users with their mechanisms.",
-        options: [CommandSpec.outputOption, CommandSpec.headersOption],
+        options: CommandSpec.listOptions,
         examples: [("martlet user list", "print all users")], run: runList)
 
     private static func users(_ session: Session) throws -> [UserInfo] {
         try session.admin { $0.listUsers(completion: $1) }
     }
 
-    @Sendable private static func runList(_ arguments: Arguments) throws -> Int32 {
-        try arguments.requireAtMost(0)
+    @Sendable private static func runList(_ arguments: Arguments) throws {
         let users = try users(try Session(arguments))
         func mechanism(_ user: UserInfo) -> String { ScramMechanism(rawValue: user.mechanism)?.name ?? "\(user.mechanism)" }
         try Listing(
@@ -76,22 +73,19 @@ package enum UserCommand {
             .both("USER", "user") { .string($0.name) }, .both("MECHANISM", "mechanism") { .string(mechanism($0)) },
             .both("ITERATIONS", "iterations") { .int($0.iterations) }
         ).print(arguments)
-        return 0
     }
 
     private static let delete = CommandSpec(
         name: "delete", aliases: ["rm"], summary: "Delete a user. Its open connections stay.", arguments: "NAME",
         options: [mechanismOption], examples: [("martlet user delete alice", "delete a user")], run: runDelete)
 
-    @Sendable private static func runDelete(_ arguments: Arguments) throws -> Int32 {
-        let name = try arguments.required(0, "NAME")
-        try arguments.requireAtMost(1)
+    @Sendable private static func runDelete(_ arguments: Arguments) throws {
+        let name = try arguments.only("NAME")
         let session = try Session(arguments)
         let wanted = try mechanisms(arguments).map(\.rawValue)
         let removed = try users(session).filter { $0.name == name && wanted.contains($0.mechanism) }.map(\.mechanism)
         guard !removed.isEmpty else { throw Failure("there is no user \(name)", .notFound) }
         try session.admin { $0.alterUser(name, passwords: [], removed: removed, completion: $1) }
         session.printDiagnostic("deleted user \(name)")
-        return 0
     }
 }

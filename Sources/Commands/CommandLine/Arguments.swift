@@ -114,6 +114,11 @@ package struct Arguments: Sendable {
         return number
     }
 
+    /// Returns the value of `--replication-factor`.
+    func replicationFactor() throws(UsageError) -> Int16? {
+        try int("--replication-factor", in: 1...Int(Int16.max)).map { Int16(clamping: $0) }
+    }
+
     /// Returns the last value as a duration.
     func duration(_ name: String) throws(UsageError) -> Duration? {
         guard let text = value(name) else { return nil }
@@ -148,6 +153,12 @@ package struct Arguments: Sendable {
     package func required(_ index: Int, _ name: String) throws(UsageError) -> String {
         guard positional.indices.contains(index) else { throw UsageError(description: "\(name) is missing") }
         return positional[index]
+    }
+
+    /// Returns the only argument.
+    package func only(_ name: String) throws(UsageError) -> String {
+        try requireAtMost(1)
+        return try required(0, name)
     }
 
     package func requireAtMost(_ count: Int) throws(UsageError) {

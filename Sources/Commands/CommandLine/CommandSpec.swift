@@ -33,8 +33,9 @@ package struct CommandSpec: Sendable {
     /// Names of the command in other tools.
     let aliases: [String]
     let summary: String
-    /// The arguments in the usage line.
+    /// The arguments in the usage line. A command without them gets none, unless it has `takesUnlistedArgument`.
     let arguments: String
+    let takesUnlistedArgument: Bool
     /// The text between usage and options.
     let details: String
     let options: [OptionSpec]
@@ -43,23 +44,34 @@ package struct CommandSpec: Sendable {
     package var subcommands: [CommandSpec]
     /// Whether the command connects to a cluster and has the options for that.
     let isClient: Bool
-    var run: (@Sendable (Arguments) throws -> Int32)?
+    /// Returns the exit code. Nil for a command with subcommands.
+    let run: (@Sendable (Arguments) throws -> Int32)?
 
+    /// A command that has `run` succeeds unless that throws. One whose exit code is a part of its result has `runForCode`.
     package init(
-        name: String, aliases: [String] = [], summary: String, arguments: String = "", details: String = "",
-        options: [OptionSpec] = [], examples: [(line: String, meaning: String)] = [], subcommands: [CommandSpec] = [],
-        isClient: Bool = true, run: (@Sendable (Arguments) throws -> Int32)? = nil
+        name: String, aliases: [String] = [], summary: String, arguments: String = "", takesUnlistedArgument: Bool = false,
+        details: String = "", options: [OptionSpec] = [], examples: [(line: String, meaning: String)] = [],
+        subcommands: [CommandSpec] = [], isClient: Bool = true, run: (@Sendable (Arguments) throws -> Void)? = nil,
+        runForCode: (@Sendable (Arguments) throws -> Int32)? = nil
     ) {
         self.name = name
         self.aliases = aliases
         self.summary = summary
         self.arguments = arguments
+        self.takesUnlistedArgument = takesUnlistedArgument
         self.details = details
         self.options = options
         self.examples = examples
         self.subcommands = subcommands
         self.isClient = isClient
-        self.run = run
+        guard let run else {
+            self.run = runForCode
+            return
+        }
+        self.run = { arguments in
+            try run(arguments)
+            return 0
+        }
     }
 
     func isCalled(_ word: String) -> Bool { name == word || aliases.contains(word) }
@@ -84,6 +96,11 @@ package struct CommandSpec: Sendable {
     package static let outputOption = OptionSpec(
         "-o", "--output", value: "FORMAT", choices: ["table", "json"], "Output format: table (default) or json.")
     package static let headersOption = OptionSpec("--no-headers", "Print tables without headings.")
+    package static let listOptions = [outputOption, headersOption]
+    static let yesOption = OptionSpec("-y", "--yes", "Do not ask for confirmation.")
+    static let compressionOption = OptionSpec(
+        "-z", "--compression", value: "CODEC", choices: ["none", "gzip", "snappy", "lz4", "zstd"],
+        "Compress batches: none (default), gzip, snappy, lz4 or zstd.")
 
     static let clientOptions = [
         OptionSpec(

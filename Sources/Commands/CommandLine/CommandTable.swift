@@ -54,6 +54,7 @@ package struct CommandTable: Sendable {
         do throws(UsageError) {
             let arguments = try Arguments(command, path: path, words)
             if arguments.wantsHelp { return show(Help.text(command, path: path)) }
+            if command.arguments.isEmpty, !command.takesUnlistedArgument { try arguments.requireAtMost(0) }
             return try run(command, path: path, arguments)
         } catch {
             return complain(path, "\(error)\nTry: martlet \(path.joined(separator: " ")) --help")

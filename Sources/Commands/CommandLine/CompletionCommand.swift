@@ -6,33 +6,29 @@ import Reactor
 enum CompletionCommand {
     /// The command completes `commands` and itself.
     static func spec(for commands: [CommandSpec]) -> CommandSpec {
-        var command = description
-        command.run = { try run($0, commands + [spec(for: commands)]) }
-        return command
+        CommandSpec(
+            name: "completion", summary: "Print a completion script for a shell.", arguments: "bash|zsh|fish",
+            details: """
+                The scripts complete commands, options, configuration keys, and the topics and groups of the cluster that -b or
+                $MARTLET_BROKERS names.
+                """,
+            options: [OptionSpec("--words", "Print the candidates for the last argument. The scripts use this.")],
+            examples: [
+                ("source <(martlet completion bash)", "enable completion in this shell"),
+                ("martlet completion zsh > ~/.zfunc/_martlet", "enable completion in every zsh with ~/.zfunc in its fpath"),
+                ("martlet completion fish > ~/.config/fish/completions/martlet.fish", "enable completion in every fish"),
+            ],
+            isClient: false, run: { try run($0, commands + [spec(for: commands)]) })
     }
 
-    private static let description = CommandSpec(
-        name: "completion", summary: "Print a completion script for a shell.", arguments: "bash|zsh|fish",
-        details: """
-            The scripts complete commands, options, configuration keys, and the topics and groups of the cluster that -b or
-            $MARTLET_BROKERS names.
-            """,
-        options: [OptionSpec("--words", "Print the candidates for the last argument. The scripts use this.")],
-        examples: [
-            ("source <(martlet completion bash)", "enable completion in this shell"),
-            ("martlet completion zsh > ~/.zfunc/_martlet", "enable completion in every zsh with ~/.zfunc in its fpath"),
-            ("martlet completion fish > ~/.config/fish/completions/martlet.fish", "enable completion in every fish"),
-        ],
-        isClient: false)
-
-    private static func run(_ arguments: Arguments, _ commands: [CommandSpec]) throws -> Int32 {
+    private static func run(_ arguments: Arguments, _ commands: [CommandSpec]) throws {
         if arguments.has("--words") {
             switch Completion(arguments.positional, of: commands).result() {
             case .files: try TextTable.printText(":files\n")
             case .candidates(let found):
                 try TextTable.printText(found.map { $0.meaning.isEmpty ? $0.word + "\n" : "\($0.word)\t\($0.meaning)\n" }.joined())
             }
-            return 0
+            return
         }
         try arguments.requireAtMost(1)
         let shell = try arguments.required(0, "the name of the shell (bash, zsh or fish)")
@@ -42,7 +38,6 @@ enum CompletionCommand {
         case "fish": try TextTable.printText(fish)
         default: throw UsageError(description: "'\(shell)': expected bash, zsh or fish")
         }
-        return 0
     }
 
     // Bash splits words at = and :, and replaces only the part after them.

@@ -14,8 +14,6 @@ package enum GroupCommand {
             deleteOffsets,
         ])
 
-    private static let tableOptions = [CommandSpec.outputOption, CommandSpec.headersOption]
-
     /// The states and types of groups.
     private static let states = [
         "Stable", "Empty", "PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling", "NotReady", "Dead",
@@ -24,7 +22,7 @@ package enum GroupCommand {
 
     private static let list = CommandSpec(
         name: "list", aliases: ["ls"], summary: "List groups.",
-        options: tableOptions + [
+        options: CommandSpec.listOptions + [
             OptionSpec(
                 "--state", "--states", value: "STATE,…", choices: states,
                 "List only groups in these states, such as Stable or Empty."),
@@ -46,7 +44,7 @@ package enum GroupCommand {
             Below the table stands why the group is behind, if its coordinator knows it. A terminal does not show the ids of members, which
             martlet group members prints.
             """,
-        options: tableOptions + GroupLagOptions.all + [
+        options: CommandSpec.listOptions + GroupLagOptions.all + [
             OptionSpec("--members", "Show the members with their assignments instead."),
             OptionSpec("--group", value: "GROUP", "A group, like the argument. May be repeated."), allGroups,
         ],
@@ -56,7 +54,7 @@ package enum GroupCommand {
         ],
         run: { arguments in
             if arguments.has("--members") { return try runMembers(arguments) }
-            return try GroupLagOptions.run(arguments) { session in try groups(arguments, session) }
+            try GroupLagOptions.run(arguments) { session in try groups(arguments, session) }
         })
 
     private static let members = CommandSpec(
@@ -66,19 +64,19 @@ package enum GroupCommand {
             Members of a streams group have tasks, such as 1_2 for partition 2 of subtopology 1. TARGET has the active ones that a
             member shall have after the present rebalance. With -o json the topology is printed, too.
             """,
-        options: tableOptions + [allGroups],
+        options: CommandSpec.listOptions + [allGroups],
         examples: [("martlet group members readers", "show the members of a group")],
         run: runMembers)
 
     private static let delete = CommandSpec(
         name: "delete", summary: "Delete empty groups with their offsets.", arguments: "GROUP…",
         details: "If a group cannot be deleted, the command prints the error and continues with the next group.",
-        options: [OptionSpec("-y", "--yes", "Do not ask for confirmation."), allGroups],
+        options: [CommandSpec.yesOption, allGroups],
         examples: [
             ("martlet group delete readers -y", "delete a group without confirmation"),
             ("martlet group delete --all-groups", "delete all empty groups"),
         ],
-        run: runDelete)
+        runForCode: runDelete)
 
     private static let deleteOffsets = CommandSpec(
         name: "delete-offsets", aliases: ["offset-delete"], summary: "Delete the committed offsets of topics that no member reads.",
@@ -105,8 +103,7 @@ package enum GroupCommand {
 
     // MARK: Running
 
-    @Sendable private static func runList(_ arguments: Arguments) throws -> Int32 {
-        try arguments.requireAtMost(0)
+    @Sendable private static func runList(_ arguments: Arguments) throws {
         _ = try arguments.wantsJson()
         let (states, types) = (try arguments.choices("--state", of: states), try arguments.choices("--type", of: types))
         let session = try Session(arguments)
@@ -115,10 +112,9 @@ package enum GroupCommand {
         if found.isEmpty { session.printDiagnostic("no group matches") }
         let paused = try session.pauses(of: found.map(\.id))
         try GroupListing.list(found, paused: paused).print(arguments)
-        return 0
     }
 
-    @Sendable private static func runMembers(_ arguments: Arguments) throws -> Int32 {
+    @Sendable private static func runMembers(_ arguments: Arguments) throws {
         let json = try arguments.wantsJson()
         let session = try Session(arguments)
         for name in try groups(arguments, session) {
@@ -130,7 +126,6 @@ package enum GroupCommand {
             try TextTable.printText(GroupListing.members(group, history, json: json, headings: headings))
             if !json, let note = GroupTasks.note(group, history) { session.printDiagnostic(note) }
         }
-        return 0
     }
 
     @Sendable private static func runDelete(_ arguments: Arguments) throws -> Int32 {
@@ -149,7 +144,7 @@ package enum GroupCommand {
         }
     }
 
-    @Sendable private static func runDeleteOffsets(_ arguments: Arguments) throws -> Int32 {
+    @Sendable private static func runDeleteOffsets(_ arguments: Arguments) throws {
         let group = try arguments.required(0, "GROUP")
         let scope = try TopicScope(arguments.positional.dropFirst())
         guard !scope.isEmpty else { throw UsageError(description: "TOPIC is missing") }
@@ -168,13 +163,12 @@ package enum GroupCommand {
             throw Failure(.refused(outcome.code, "\(outcome.partition): \(outcome.code.message)"))
         }
         session.printDiagnostic("deleted the offsets of group \(group) for \(GroupListing.text(outcomes.map(\.partition)))")
-        return 0
     }
 
     /// A share group forgets whole topics.
     private static func deleteShared(
         _ group: String, _ link: Confined<CoordinatorClient>, _ topics: [String], _ session: Session
-    ) throws -> Int32 {
+    ) throws {
         let result: Result<[Admin.Outcome], ClientError> = session.result {
             $0.deleteShareOffsets(link.value, topics: topics, completion: $1)
         }
@@ -186,7 +180,6 @@ package enum GroupCommand {
             if let error = outcome.error { throw Failure(error) }
         }
         session.printDiagnostic("deleted the offsets of share group \(group) for \(topics.joined(separator: ", "))")
-        return 0
     }
 }
 

@@ -49,17 +49,14 @@ final class GroupConsumeJob {
         session = try Session(arguments)
     }
 
-    func run() throws -> Int32 {
+    func run() throws {
         try checkGroup()
         printer.output.onBrokenPipe = { self.close() }
         defer { close() }
         try begin()
         idle = idleLimit.map { [events] in IdleWatch($0, on: session.loop) { events.put(.idle) } }
         while true {
-            for event in events.takeAll() where try handle(event) {
-                try printer.output.flush()
-                return 0
-            }
+            for event in events.takeAll() where try handle(event) { return try printer.output.flush() }
         }
     }
 

@@ -26,7 +26,7 @@ enum GroupExplain {
         ],
         run: run)
 
-    @Sendable private static func run(_ arguments: Arguments) throws -> Int32 {
+    @Sendable private static func run(_ arguments: Arguments) throws {
         let json = try arguments.wantsJson()
         let session = try Session(arguments)
         for name in try GroupCommand.groups(arguments) {
@@ -39,7 +39,6 @@ enum GroupExplain {
             if let note = GroupListing.note(try watch.fetchLag()) { session.printDiagnostic(note) }
             if history.type == "share" { for note in try session.shareReport(of: name).notes { session.printDiagnostic(note) } }
         }
-        return 0
     }
 
     private static func table(_ history: GroupHistory) -> TextTable {

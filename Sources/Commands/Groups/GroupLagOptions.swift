@@ -16,7 +16,7 @@ enum GroupLagOptions {
     ]
 
     /// Prints the lag in `topics` and those of `--topics`, or in all if there are none.
-    static func run(_ arguments: Arguments, topics: [String] = [], groups: (Session) throws -> [String]) throws -> Int32 {
+    static func run(_ arguments: Arguments, topics: [String] = [], groups: (Session) throws -> [String]) throws {
         let json = try arguments.wantsJson()
         let session = try Session(arguments)
         let topics = topics + arguments.all("--topics").flatMap { $0.split(separator: ",").map(String.init) }
@@ -46,7 +46,7 @@ enum GroupLagOptions {
             for topic in topics where !found.contains(topic) {
                 session.printDiagnostic("no offsets of topic '\(topic)'; without a topic, all that the group reads are printed")
             }
-            guard repeats else { return 0 }
+            guard repeats else { return }
             session.wait(interval)
         }
     }

@@ -27,7 +27,7 @@ enum GroupPause {
         name: "resume", summary: "Resume paused groups at their committed offsets.", arguments: "GROUP…",
         examples: [("martlet group resume readers", "resume a group")], run: runResume)
 
-    @Sendable private static func runPause(_ arguments: Arguments) throws -> Int32 {
+    @Sendable private static func runPause(_ arguments: Arguments) throws {
         let names = try GroupCommand.groups(arguments)
         var until: Timestamp?
         if let text = arguments.value("--for") {
@@ -47,10 +47,9 @@ enum GroupPause {
             let end = until.map { "until \(TimeExpression.text($0))" } ?? "until it is resumed"
             session.printDiagnostic("group \(name) is paused \(end)")
         }
-        return 0
     }
 
-    @Sendable private static func runResume(_ arguments: Arguments) throws -> Int32 {
+    @Sendable private static func runResume(_ arguments: Arguments) throws {
         let names = try GroupCommand.groups(arguments)
         let session = try Session(arguments)
         for name in names {
@@ -58,7 +57,6 @@ enum GroupPause {
             try session.admin { $0.setPause(of: name, nil, completion: $1) }
             session.printDiagnostic(wasPaused ? "group \(name) was resumed" : "group \(name) was not paused")
         }
-        return 0
     }
 }
 

@@ -47,7 +47,7 @@ enum GroupReset {
             ("martlet group reset --all-groups --to-current --export >offsets.csv", "save the offsets of all groups"),
             ("martlet group reset --from-file offsets.csv --execute", "restore them"),
         ],
-        run: run)
+        runForCode: run)
 
     /// The new offset of a partition.
     private struct Move {

@@ -40,7 +40,11 @@ package enum ConsumeCommand {
             ("martlet consume logs -g readers", "read as a member of a group and commit the printed records"),
             ("martlet consume -g readers '^logs-.*' --group-protocol consumer", "read all topics that match a regular expression"),
         ],
-        run: { try $0.value("-g") == nil ? ConsumeJob($0).run() : GroupConsumeJob($0).run() })
+        run: run)
+
+    @Sendable static func run(_ arguments: Arguments) throws {
+        try arguments.value("-g") == nil ? ConsumeJob(arguments).run() : GroupConsumeJob(arguments).run()
+    }
 
     private static let options = [
         OptionSpec("-t", "--topic", value: "TOPIC", "A topic, like the argument. May be repeated."),
@@ -114,23 +118,16 @@ private final class ConsumeJob {
         session = try Session(arguments)
     }
 
-    func run() throws -> Int32 {
+    func run() throws {
         let partitions = try topics.flatMap(partitions)
         let starts = try resolve(partitions)
         begin(starts)
         idle = try arguments.duration("--idle").map { [events] in IdleWatch($0, on: session.loop) { events.put(.idle) } }
         while !unfinished.isEmpty {
-            for event in events.takeAll() {
-                if try handle(event) { return try finish() }
-            }
+            for event in events.takeAll() where try handle(event) { return try printer.output.flush() }
             try printer.output.flush()
         }
-        return try finish()
-    }
-
-    private func finish() throws -> Int32 {
         try printer.output.flush()
-        return 0
     }
 
     // MARK: Start

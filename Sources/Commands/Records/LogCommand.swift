@@ -27,7 +27,7 @@ package enum LogCommand {
             ("martlet log verify --online data -o json", "check during operation, with JSON output"),
             ("martlet log verify data/logs-0/00000000000000000000.log", "check one segment with its indexes"),
         ],
-        isClient: false, run: runVerify)
+        isClient: false, runForCode: runVerify)
 
     @Sendable private static func runVerify(_ arguments: Arguments) throws -> Int32 {
         guard !arguments.positional.isEmpty else { throw UsageError(description: "DIR is missing") }

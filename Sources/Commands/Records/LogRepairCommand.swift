@@ -21,7 +21,7 @@ enum LogRepairCommand {
             ("martlet log repair data --drop-damaged --execute", "keep every good batch"),
             ("martlet log repair data --truncate --execute", "keep the records before the damage"),
         ],
-        isClient: false, run: run)
+        isClient: false, runForCode: run)
 
     @Sendable private static func run(_ arguments: Arguments) throws -> Int32 {
         let path = LogTarget.trimmed(try arguments.required(0, "DIR"))

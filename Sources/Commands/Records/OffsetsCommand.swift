@@ -30,18 +30,20 @@ package enum OffsetsCommand {
                 "print batches and records as JSON"
             ),
         ],
-        run: { arguments in
+        runForCode: { arguments in
             let groups = arguments.all("-g")
             if !groups.isEmpty {
                 for option in ["--at", "--segment", "--records"] where arguments.has(option) {
                     throw UsageError(description: "\(option) cannot be combined with -g")
                 }
                 let topics = arguments.positional + arguments.all("-t")
-                return try GroupLagOptions.run(arguments, topics: topics) { _ in groups }
+                try GroupLagOptions.run(arguments, topics: topics) { _ in groups }
+                return 0
             }
             guard let path = arguments.value("--segment") else {
                 if arguments.has("--records") { throw UsageError(description: "--records needs --segment") }
-                return try TopicOffsets.run(arguments)
+                try TopicOffsets.run(arguments)
+                return 0
             }
             try arguments.requireAtMost(0)
             var dump = SegmentDump(path: path, showsRecords: arguments.has("--records"), json: try arguments.wantsJson())
@@ -67,7 +69,7 @@ enum TopicOffsets {
         ],
         run: run)
 
-    @Sendable static func run(_ arguments: Arguments) throws -> Int32 {
+    @Sendable static func run(_ arguments: Arguments) throws {
         let topic = try arguments.value("-t") ?? arguments.required(0, "TOPIC")
         try arguments.requireAtMost(arguments.has("-t") ? 0 : 1)
         let json = try arguments.wantsJson()
@@ -88,7 +90,6 @@ enum TopicOffsets {
         // The offsets that were found are printed before the error of a partition.
         let needed = found.filter { at != nil || [.start, .end].contains($0.spec) }
         if let error = needed.lazy.compactMap(\.error).first { throw Failure(error) }
-        return 0
     }
 
     private static func isCompacted(_ topic: String, _ session: Session) -> Bool {

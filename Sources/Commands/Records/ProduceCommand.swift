@@ -83,7 +83,7 @@ final class ProduceJob {
         session = try Session(arguments)
     }
 
-    func run() throws -> Int32 {
+    func run() throws {
         // The topic is checked before the input is read, so that a wrong name fails at once.
         if !isImport { partitionCount = try findTopic().partitions.count }
         let feeder = ProduceFeeder(session, topic: topic, settings, report)
@@ -104,7 +104,7 @@ final class ProduceJob {
             if StandardStream.error.isTerminal, report == nil, files.isEmpty {
                 session.printDiagnostic("\(count(account.read)) to \(topic)")
             }
-            return 0
+            return
         }
         Diagnostics.print("martlet produce: \(positions.text(of: account))")
         var failure = Failure(positions.text(of: error, at: account.firstFailed), Failure.code(of: error))

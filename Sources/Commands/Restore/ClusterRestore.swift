@@ -41,14 +41,12 @@ struct ClusterRestore {
 
     private var session: Session { saved.session }
 
-    @Sendable private static func run(_ arguments: Arguments) throws -> Int32 {
-        try arguments.requireAtMost(0)
+    @Sendable private static func run(_ arguments: Arguments) throws {
         var restore = try ClusterRestore(SavedCluster(session: try Session(arguments, usualTimeout: .seconds(60))))
         try TextTable.printText(restore.plan)
-        guard !arguments.has("--dry-run") else { return 0 }
+        guard !arguments.has("--dry-run") else { return }
         try arguments.confirm("The lost cluster must not run any more. Restore?")
         try restore.perform(arguments)
-        return 0
     }
 
     private init(_ saved: SavedCluster) throws {

@@ -50,7 +50,7 @@ struct TopicRestore {
             "\(name.printable): \(counted(Int(topic.partitionCount), "partition")), \(counted(Int(records.count), "record"))\(newest)"
     }
 
-    @Sendable private static func run(_ arguments: Arguments) throws -> Int32 {
+    @Sendable private static func run(_ arguments: Arguments) throws {
         try arguments.requireAtMost(1)
         let saved = SavedCluster(session: try Session(arguments, usualTimeout: .seconds(60)))
         let (all, used) = (try saved.topics(), try saved.session.objectIds())
@@ -71,22 +71,20 @@ struct TopicRestore {
         }
         let lost = losses + ["the offsets of its groups: set them with martlet group reset"]
         try TextTable.printText("Comes back:\n  \(restore.summary)\nDoes not come back:\n" + lost.map { "  \($0)\n" }.joined())
-        guard !arguments.has("--dry-run") else { return 0 }
+        guard !arguments.has("--dry-run") else { return }
         try arguments.confirm("Restore \(restore.name.printable)?")
         try restore.create(arguments, saved.session)
         try restore.awaitLeaders(saved.session)
         saved.session.printDiagnostic("restored \(restore.name)")
-        return 0
     }
 
-    private static func list(_ topics: [SavedTopic], _ used: [Uuid: String], _ arguments: Arguments) throws -> Int32 {
+    private static func list(_ topics: [SavedTopic], _ used: [Uuid: String], _ arguments: Arguments) throws {
         try Listing(
             topics, .both("TOPIC", "topic") { .string($0.name) }, .both("ID", "id") { .string("\($0.id ?? .zero)") },
             .both("PARTITIONS", "partitions") { .int($0.partitionCount) },
             .both("STATE", "state") { .string(used[$0.id ?? .zero] != nil ? "in use" : $0.deleted == nil ? "unknown" : "deleted") },
             .time("DELETED", "deleted") { used[$0.id ?? .zero] == nil ? $0.deleted : nil }
         ).print(arguments)
-        return 0
     }
 
     func create(_ arguments: Arguments, _ session: Session) throws {

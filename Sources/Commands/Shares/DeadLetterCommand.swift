@@ -21,7 +21,7 @@ package enum DeadLetterCommand {
             WAITING is the number of dead letters that were not brought back, LATEST the time of the last one. Dead-letter topics are
             those with \(DeadLetterTopic.enabledKey)=true.
             """,
-        options: [CommandSpec.outputOption, CommandSpec.headersOption],
+        options: CommandSpec.listOptions,
         examples: [("martlet dlq list", "list all dead-letter topics")], run: runList)
 
     private static let peek = CommandSpec(
@@ -45,7 +45,7 @@ package enum DeadLetterCommand {
         name: "purge", summary: "Delete dead letters.", arguments: "TOPIC",
         options: [
             groupOption, OptionSpec("--redriven", "Delete only those that were brought back."),
-            OptionSpec("-y", "--yes", "Do not ask for confirmation."),
+            CommandSpec.yesOption,
         ],
         examples: [
             ("martlet dlq purge dlq.jobs --redriven -y", "delete what was brought back"),
@@ -76,8 +76,7 @@ package enum DeadLetterCommand {
         }
     }
 
-    @Sendable private static func runList(_ arguments: Arguments) throws -> Int32 {
-        try arguments.requireAtMost(0)
+    @Sendable private static func runList(_ arguments: Arguments) throws {
         _ = try arguments.wantsJson()
         let session = try Session(arguments)
         let topics: [TopicInfo] = try session.admin { $0.listTopics(completion: $1) }
@@ -92,9 +91,8 @@ package enum DeadLetterCommand {
             .both("REDRIVEN", "redriven") { .int($0.topic.redrivenCount) }, .time("LATEST", "latest") { $0.latest }
         ).print(arguments)
         let waiting = rows.filter { $0.topic.waitingCount > 0 }.map(\.name)
-        guard !session.isQuiet else { return 0 }
+        guard !session.isQuiet else { return }
         for hint in hints(session, isEmpty: rows.isEmpty, waiting, enabled) { session.printDiagnostic(hint) }
-        return 0
     }
 
     /// What to do next: with the dead letters that wait, and for share groups whose topic takes none.
@@ -124,7 +122,7 @@ package enum DeadLetterCommand {
         return found.map(\.timestamp).max().flatMap { $0 == .none ? nil : $0 }
     }
 
-    @Sendable private static func runPeek(_ arguments: Arguments) throws -> Int32 {
+    @Sendable private static func runPeek(_ arguments: Arguments) throws {
         let json = try arguments.wantsJson()
         let count = try arguments.int("-n", in: 1...Int.max) ?? 10
         let session = try Session(arguments)
@@ -139,26 +137,21 @@ package enum DeadLetterCommand {
             ? found.map { DeadLetterListing.line($0.letter, $0.original) }.joined()
             : DeadLetterListing.table(found).text(withHeadings: headings)
         try TextTable.printText(text)
-        return 0
     }
 
-    @Sendable private static func runPurge(_ arguments: Arguments) throws -> Int32 {
+    @Sendable private static func runPurge(_ arguments: Arguments) throws {
         let session = try Session(arguments)
         let topic = try topic(arguments, session)
         let isPartial = arguments.has("--redriven")
         let cuts = topic.partitions.map { ($0.partition, isPartial ? min($0.redriven, $0.end) : $0.end, $0.start) }
             .filter { $0.1 > $0.2 }
         let count = cuts.reduce(0) { $0 + ($1.1 - $1.2) }
-        guard !cuts.isEmpty else {
-            session.printDiagnostic("there are no dead letters to delete in \(topic.name)")
-            return 0
-        }
+        guard !cuts.isEmpty else { return session.printDiagnostic("there are no dead letters to delete in \(topic.name)") }
         let waiting = isPartial ? "" : ", of which \(topic.waitingCount) were not brought back"
         try arguments.confirm("Delete \(count) dead letters of \(topic.name)\(waiting)?")
         let outcomes: [FoundOffset] = try session.admin { $0.deleteRecords(cuts.map { ($0.0, $0.1) }, completion: $1) }
         if let error = outcomes.lazy.compactMap(\.error).first { throw Failure(error) }
         session.printDiagnostic("deleted \(count) dead letters of \(topic.name)")
-        return 0
     }
 }
 

@@ -33,7 +33,7 @@ enum DeadLetterRedrive {
         ],
         run: run)
 
-    @Sendable private static func run(_ arguments: Arguments) throws -> Int32 {
+    @Sendable private static func run(_ arguments: Arguments) throws {
         _ = try arguments.wantsJson()
         let count = try arguments.int("-n", in: 1...Int.max)
         let session = try Session(arguments)
@@ -48,8 +48,7 @@ enum DeadLetterRedrive {
                 guard count == nil else { throw UsageError(description: "--at and -n cannot be combined") }
                 let letter = try letter(at: place, topic, session)
                 guard try work.bringBack(letter, isExecuted: isExecuted) || work.skipped > 0 else {
-                    session.printDiagnostic("\(letter.name) was brought back before; nothing was written")
-                    return 0
+                    return session.printDiagnostic("\(letter.name) was brought back before; nothing was written")
                 }
             } else {
                 _ = try work.run(isExecuted: isExecuted)
@@ -67,7 +66,6 @@ enum DeadLetterRedrive {
         } else if !isExecuted {
             session.printDiagnostic("nothing was brought back; --execute does it")
         }
-        return 0
     }
 
     /// Returns the dead letter at a place such as `0:21`, or `21` in a topic with one partition.

@@ -87,8 +87,7 @@ package enum QueueCommand {
         return queue
     }
 
-    @Sendable private static func runList(_ arguments: Arguments) throws -> Int32 {
-        try arguments.requireAtMost(0)
+    @Sendable private static func runList(_ arguments: Arguments) throws {
         _ = try arguments.wantsJson()
         let session = try Session(arguments)
         let rows = try FoundQueue.all(arguments, session)
@@ -100,10 +99,9 @@ package enum QueueCommand {
         columns += ["consumers", "type"].map { name in .both(name.uppercased(), name) { Json($0.definition?[name] ?? .null) } }
         try Listing(rows, columns: columns + [.both("VHOST", "vhost") { .optional($0.host) }]).print(arguments)
         if rows.isEmpty { session.printDiagnostic("there is no queue; martlet queue create NAME makes one") }
-        return 0
     }
 
-    @Sendable private static func runDescribe(_ arguments: Arguments) throws -> Int32 {
+    @Sendable private static func runDescribe(_ arguments: Arguments) throws {
         let session = try Session(arguments)
         var queue = try queue(arguments, session)
         try queue.fetchDefinition(session)
@@ -134,7 +132,7 @@ package enum QueueCommand {
             facts += [("dead_letter_topic", .optional(queue.report?.letterTopic)), ("settings", values)]
             try Json.object(facts + [("bindings", .array(bindings.map(Json.init))), ("notes", .array(notes.map(Json.string)))])
                 .print()
-            return 0
+            return
         }
         var table = TextTable("FACT", "VALUE")
         table.rows = facts.map { [$0.0.replacing("_", with: " "), $0.1.cell] }
@@ -146,10 +144,9 @@ package enum QueueCommand {
         table.rows.append(["dead letters", queue.report?.letterTopic ?? routed ?? "not kept"])
         try TextTable.printText(table.text(withHeadings: false) + BindingEnd.table(of: bindings))
         for note in notes { session.printDiagnostic(note) }
-        return 0
     }
 
-    @Sendable private static func runPublish(_ arguments: Arguments) throws -> Int32 {
+    @Sendable private static func runPublish(_ arguments: Arguments) throws {
         let (name, session) = (try arguments.required(0, "QUEUE"), try Session(arguments))
         var found = try FoundQueue.require(name, arguments, session)
         guard let topic = found.topic, !arguments.has("--set") else {
@@ -166,10 +163,10 @@ package enum QueueCommand {
         let queue = QueueConfiguration(Dictionary(entries.map { ($0.name, $0.value ?? "") }) { first, _ in first })
         // A batch is stored whole or not at all, so small ones fill a queue up to its limit.
         let most = min(queue.recordsMax.map { $0 / 1000 } ?? .max, queue.bytesMax.map { $0 / 100_000 } ?? .max)
-        return try ProduceJob(arguments, queue: (topic, queue.rejects ? max(1, most) : .max)).run()
+        try ProduceJob(arguments, queue: (topic, queue.rejects ? max(1, most) : .max)).run()
     }
 
-    @Sendable private static func runGet(_ arguments: Arguments) throws -> Int32 {
+    @Sendable private static func runGet(_ arguments: Arguments) throws {
         let (wanted, session) = (try arguments.int("-n", in: 1...Int.max) ?? 1, try Session(arguments))
         var queue = try queue(arguments, session, isExact: true)
         guard !queue.isStream else {
@@ -180,14 +177,11 @@ package enum QueueCommand {
             return try QueueTransfer.get(wanted, of: queue, arguments, session)
         }
         let count = min(wanted, report.readyCount ?? wanted)
-        guard count > 0 else {
-            session.printDiagnostic("queue \(queue.name.printable) has no message ready")
-            return 0
-        }
-        return try WorkJob(arguments, queue: (report.topic, count)).run()
+        guard count > 0 else { return session.printDiagnostic("queue \(queue.name.printable) has no message ready") }
+        try WorkJob(arguments, queue: (report.topic, count)).run()
     }
 
-    @Sendable private static func runPurge(_ arguments: Arguments) throws -> Int32 {
+    @Sendable private static func runPurge(_ arguments: Arguments) throws {
         let session = try Session(arguments)
         var queue = try queue(arguments, session, isExact: true)
         try queue.fetchDefinition(session)
@@ -207,10 +201,9 @@ package enum QueueCommand {
             try session.send(.delete, queue.path + ["contents"])
         }
         session.printDiagnostic("deleted \(count) messages of queue \(queue.name.printable)")
-        return 0
     }
 
-    @Sendable private static func runDelete(_ arguments: Arguments) throws -> Int32 {
+    @Sendable private static func runDelete(_ arguments: Arguments) throws {
         _ = try arguments.required(0, "QUEUE")
         try arguments.confirm(
             "Delete \(arguments.positional.joined(separator: ", ").printable)\(arguments.inHost) with all messages and dead letters?"
@@ -222,7 +215,6 @@ package enum QueueCommand {
             if let topic = queue.log?.name { try deleteLog(topic, session) } else { try session.send(.delete, queue.path) }
             session.printDiagnostic("deleted queue \(queue.name.printable)")
         }
-        return 0
     }
 
     private static func deleteLog(_ topic: String, _ session: Session) throws {

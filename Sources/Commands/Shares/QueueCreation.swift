@@ -68,7 +68,7 @@ struct QueueCreation {
     init(_ arguments: Arguments) throws {
         _ = try arguments.required(0, "QUEUE")
         self.arguments = arguments
-        replicas = try arguments.int("--replication-factor", in: 1...Int(Int16.max)).map { Int16(clamping: $0) } ?? -1
+        replicas = try arguments.replicationFactor() ?? -1
         var pairs = QueueCreation.settings.compactMap { option, key in
             arguments.value(option.names[0]).map { "\(key)=\(option.value == nil ? "true" : $0)" }
         }
@@ -81,7 +81,7 @@ struct QueueCreation {
         session = try Session(arguments)
     }
 
-    func run() throws -> Int32 {
+    func run() throws {
         let listed: [ListedGroup]? = try? session.admin { $0.listGroups(completion: $1) }
         let groups = Set((listed ?? []).map(\.id))
         let topics = arguments.positional.map { $0.hasPrefix(QueueReport.prefix) ? $0 : QueueReport.prefix + $0 }
@@ -98,7 +98,6 @@ struct QueueCreation {
                 throw Failure("queue '\(name.printable)' exists already; martlet queue describe \(name.shellWord) shows it")
             }
         }
-        return 0
     }
 
     /// One connection to each coordinator serves all queues.

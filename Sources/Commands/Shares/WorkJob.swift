@@ -89,7 +89,7 @@ final class WorkJob {
         session = try Session(arguments)
     }
 
-    func run() throws -> Int32 {
+    func run() throws {
         for topic in settings.topics { _ = try session.existingTopic(topic) }
         if arguments.has("--from-beginning") { try beginAtStart() } else { warnOfEarlierRecords() }
         try begin()
@@ -104,7 +104,6 @@ final class WorkJob {
         tally.end()
         if command != nil, tally.done > 0 || failure == nil { session.printDiagnostic("martlet work: \(tally)") }
         if let failure { throw failure }
-        return 0
     }
 
     /// The values of the group's settings; none if this user must not see them.

@@ -39,7 +39,7 @@ package enum ScheduledCommand {
 
     private static let gap = "some logs of delayed records have no leader that responds; see martlet cluster health, and try again"
 
-    @Sendable private static func runList(_ arguments: Arguments) throws -> Int32 {
+    @Sendable private static func runList(_ arguments: Arguments) throws {
         try arguments.requireAtMost(1)
         _ = try arguments.wantsJson()
         let (topic, key, count) = (arguments.positional.first, arguments.value("-k"), try arguments.int("-n", in: 1...1000) ?? 20)
@@ -65,7 +65,6 @@ package enum ScheduledCommand {
             ).print(arguments)
         }
         guard found.isWhole else { throw Failure("the list is not whole: \(gap)") }
-        return 0
     }
 
     private static func require(_ topic: String, _ session: Session) throws {
@@ -87,7 +86,7 @@ package enum ScheduledCommand {
         return ids.isEmpty ? [arguments.value("-k").map { .key($0) } ?? .all] : ids.map { .id($0) }
     }
 
-    @Sendable private static func runCancel(_ arguments: Arguments) throws -> Int32 {
+    @Sendable private static func runCancel(_ arguments: Arguments) throws {
         let (topic, choices) = (try arguments.required(0, "TOPIC"), try choices(arguments))
         let session = try Session(arguments)
         try require(topic, session)
@@ -104,6 +103,5 @@ package enum ScheduledCommand {
         }
         if count > 0 || failure == nil { session.printDiagnostic("cancelled \(count) record\(count == 1 ? "" : "s") of \(topic)") }
         if let failure { throw failure }
-        return 0
     }
 }

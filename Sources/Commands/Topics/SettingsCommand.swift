@@ -75,7 +75,7 @@ struct SettingsOwner: Sendable {
                 var (resource, words) = try target(arguments)
                 words += try arguments.value("--file").map(settings(ofFile:)) ?? []
                 guard !words.isEmpty else { throw UsageError(description: "KEY=VALUE is missing") }
-                return try alter(arguments, resource, try words.map { try change($0) }, Session(arguments))
+                try alter(arguments, resource, try words.map { try change($0) }, Session(arguments))
             })
     }
 
@@ -132,18 +132,17 @@ struct SettingsOwner: Sendable {
 
     private func alter(
         _ arguments: Arguments, _ resource: ConfigResource, _ changes: [ConfigChange], _ session: Session
-    ) throws -> Int32 {
+    ) throws {
         if !arguments.has("-y"), let loss = try session.retentionLoss(of: resource, by: changes, now: SystemClock().wallClock) {
             try arguments.confirm("\(texts(changes)) deletes \(loss.text) within minutes. Change it?")
         }
         try session.admin { $0.alterConfigs(resource, changes, completion: $1) }
         session.printDiagnostic("changed \(name(resource)): \(texts(changes))")
-        guard noun == "group", !session.isQuiet else { return 0 }
+        guard noun == "group", !session.isQuiet else { return }
         if let hint = session.typeHint(resource.name, changes) { session.printDiagnostic(hint) }
         if let topic = changes.first(where: { $0.name == DeadLetterTopic.nameKey })?.value, !topic.isEmpty {
             if let hint = session.deadLetterHint(topic) { session.printDiagnostic(hint) }
         }
-        return 0
     }
 
     private func texts(_ changes: [ConfigChange]) -> String {
@@ -163,7 +162,7 @@ struct SettingsOwner: Sendable {
         }
     }
 
-    private func remove(_ arguments: Arguments) throws -> Int32 {
+    private func remove(_ arguments: Arguments) throws {
         let (resource, keys) = try target(arguments)
         guard !keys.isEmpty else { throw UsageError(description: "KEY is missing") }
         let session = try Session(arguments)
@@ -174,10 +173,10 @@ struct SettingsOwner: Sendable {
             guard let similar = closest(to: key, known) else { continue }
             throw Failure("\(noun)s have no configuration \(key); did you mean \(similar)?", .notFound)
         }
-        return try alter(arguments, resource, keys.map { ConfigChange($0, .delete, nil) }, session)
+        try alter(arguments, resource, keys.map { ConfigChange($0, .delete, nil) }, session)
     }
 
-    private func show(_ arguments: Arguments) throws -> Int32 {
+    private func show(_ arguments: Arguments) throws {
         let json = try arguments.wantsJson()
         var (resource, words) = try target(arguments)
         let session = try Session(arguments)
@@ -194,12 +193,11 @@ struct SettingsOwner: Sendable {
         }
         if json {
             try Json.array(found.map(\.json)).print()
-            return 0
+            return
         }
         var table = TextTable("SETTING", "VALUE", "MEANS", "FROM")
         table.rows = found.map { [$0.name, $0.shownValue, $0.meaning ?? "-", $0.sourceName] }
         try table.print(arguments)
-        return 0
     }
 }
 

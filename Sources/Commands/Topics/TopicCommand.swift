@@ -38,7 +38,7 @@ package enum TopicCommand {
         options: [
             OptionSpec("--topic", "-t", value: "TOPIC", "A topic, like the argument. May be repeated."),
             OptionSpec("--if-exists", "Do not fail if a topic does not exist."),
-            OptionSpec("-y", "--yes", "Do not ask for confirmation."),
+            CommandSpec.yesOption,
         ],
         examples: [("martlet topic delete logs -y", "delete a topic without confirmation")],
         run: runDelete)
@@ -52,9 +52,9 @@ package enum TopicCommand {
         examples: [("martlet topic add-partitions logs --partitions 24", "increase the number to 24")],
         run: runAddPartitions)
 
-    @Sendable private static func runCreate(_ arguments: Arguments) throws -> Int32 {
+    @Sendable private static func runCreate(_ arguments: Arguments) throws {
         let partitions = try arguments.int("--partitions", in: 1...Int(Int32.max)).map { Int32(clamping: $0) } ?? -1
-        let replicas = try arguments.int("--replication-factor", in: 1...Int(Int16.max)).map { Int16(clamping: $0) } ?? -1
+        let replicas = try arguments.replicationFactor() ?? -1
         let configs = try arguments.all("-c").map { text -> (name: String, value: String?) in
             let pair = try SettingsOwner.topic.pair(text)
             return (pair.name, pair.value)
@@ -76,7 +76,7 @@ package enum TopicCommand {
         let validateOnly = arguments.has("--validate-only")
         let outcomes: [Admin.Outcome] = try session.admin { $0.createTopics(topics, validateOnly: validateOnly, completion: $1) }
         let done = validateOnly ? "topic %s can be created" : "created topic %s"
-        return try report(session, outcomes, done, forgiving: arguments.has("--if-not-exists") ? .topicAlreadyExists : nil)
+        try report(session, outcomes, done, forgiving: arguments.has("--if-not-exists") ? .topicAlreadyExists : nil)
     }
 
     private static func assignment(_ text: String) throws(UsageError) -> [[NodeId]] {
@@ -94,7 +94,7 @@ package enum TopicCommand {
     /// Prints the result of each topic. Throws the first error except `forgiving`.
     private static func report(
         _ session: Session, _ outcomes: [Admin.Outcome], _ done: String, forgiving: ErrorCode?
-    ) throws -> Int32 {
+    ) throws {
         var failure: Failure?
         for outcome in outcomes {
             if case .refused(let code, _)? = outcome.error, code == forgiving {
@@ -106,10 +106,9 @@ package enum TopicCommand {
             }
         }
         if let failure { throw failure }
-        return 0
     }
 
-    @Sendable private static func runDelete(_ arguments: Arguments) throws -> Int32 {
+    @Sendable private static func runDelete(_ arguments: Arguments) throws {
         let names = try arguments.names(or: "--topic")
         try arguments.confirm("Delete \(names.joined(separator: ", ")) with all records?")
         let session = try Session(arguments)
@@ -119,9 +118,8 @@ package enum TopicCommand {
             forgiving: arguments.has("--if-exists") ? .unknownTopicOrPartition : nil)
     }
 
-    @Sendable private static func runAddPartitions(_ arguments: Arguments) throws -> Int32 {
-        let name = try arguments.required(0, "TOPIC")
-        try arguments.requireAtMost(1)
+    @Sendable private static func runAddPartitions(_ arguments: Arguments) throws {
+        let name = try arguments.only("TOPIC")
         guard let count = try arguments.int("--partitions", in: 1...Int(Int32.max)) else {
             throw UsageError(description: "--partitions is missing")
         }
@@ -130,6 +128,6 @@ package enum TopicCommand {
         let outcome: Admin.Outcome = try session.admin {
             $0.createPartitions(of: name, count: Int32(clamping: count), validateOnly: validateOnly, completion: $1)
         }
-        return try report(session, [outcome], "topic %s \(validateOnly ? "can have" : "has") \(count) partitions", forgiving: nil)
+        try report(session, [outcome], "topic %s \(validateOnly ? "can have" : "has") \(count) partitions", forgiving: nil)
     }
 }

@@ -33,7 +33,7 @@ enum TopicDeleteRecords {
             ),
             ("martlet topic delete-records logs --before end --execute", "delete all records of a topic"),
         ],
-        run: run)
+        runForCode: run)
 
     private enum Place {
         case offset(Offset)

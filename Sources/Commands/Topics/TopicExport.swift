@@ -33,9 +33,7 @@ enum TopicExport {
         options: [
             OptionSpec("--replication-factor", "-r", value: "R", "Replicas of a new topic. Default: the broker's default."),
             OptionSpec("--ignore-partition", "Choose partitions by key."),
-            OptionSpec(
-                "-z", "--compression", value: "CODEC", choices: ["none", "gzip", "snappy", "lz4", "zstd"],
-                "Compress batches: none (default), gzip, snappy, lz4 or zstd."),
+            CommandSpec.compressionOption,
         ],
         examples: [
             ("martlet topic import orders orders.json", "restore a topic"),
@@ -43,9 +41,8 @@ enum TopicExport {
         ],
         run: { try ProduceJob($0, isImport: true).run() })
 
-    @Sendable private static func runExport(_ arguments: Arguments) throws -> Int32 {
-        let name = try arguments.required(0, "TOPIC")
-        try arguments.requireAtMost(1)
+    @Sendable private static func runExport(_ arguments: Arguments) throws {
+        let name = try arguments.only("TOPIC")
         let session = try Session(arguments)
         let topic: TopicInfo = try session.admin { $0.topic(name, completion: $1) }
         let settings: [ConfigEntry] = try session.admin { $0.describeConfigs(.topic(name), completion: $1) }
@@ -58,7 +55,7 @@ enum TopicExport {
         try head.print()
         let words = [name, "--offset", arguments.value("--offset") ?? "start", "-e", "--read-committed", "-o", "json"]
         let reading = try Arguments(ConsumeCommand.spec, path: arguments.path, (words + arguments.connectionWords)[...])
-        return try ConsumeCommand.spec.run?(reading) ?? 0
+        try ConsumeCommand.run(reading)
     }
 }
 
@@ -84,8 +81,7 @@ struct ExportedTopic {
         }
         var topic = NewTopic(name)
         topic.partitions = partitions
-        topic.replicationFactor =
-            try arguments.int("--replication-factor", in: 1...Int(Int16.max)).map { Int16(clamping: $0) } ?? -1
+        topic.replicationFactor = try arguments.replicationFactor() ?? -1
         // A topic that gives records the time of their arrival would not keep theirs.
         let key = "message.timestamp.type"
         let takesTimes = settings.contains { $0.name == key && $0.value == "LogAppendTime" }

@@ -33,7 +33,7 @@ enum TopicGrep {
             ("martlet topic grep orders --key customer-7 --from -1d -n 10", "the last ten records of a key since yesterday"),
             ("martlet topic grep orders --header trace-id=4f2a -o json", "find records by a header, and print them whole"),
         ],
-        run: run)
+        runForCode: run)
 
     @Sendable private static func run(_ arguments: Arguments) throws -> Int32 {
         let topic = try arguments.required(0, "TOPIC")

@@ -26,8 +26,7 @@ enum TopicListing {
         examples: [("martlet topic describe logs", "describe a topic")],
         run: runDescribe)
 
-    @Sendable private static func runList(_ arguments: Arguments) throws -> Int32 {
-        try arguments.requireAtMost(0)
+    @Sendable private static func runList(_ arguments: Arguments) throws {
         _ = try arguments.wantsJson()
         let session = try Session(arguments)
         var topics: [TopicInfo] = try session.admin { $0.listTopics(completion: $1) }
@@ -40,10 +39,9 @@ enum TopicListing {
             .both("REPLICAS", "replicationFactor") { .int($0.partitions.first?.replicas.count ?? 0) },
             .json("internal") { .bool($0.isInternal) }
         ).print(arguments)
-        return 0
     }
 
-    @Sendable private static func runDescribe(_ arguments: Arguments) throws -> Int32 {
+    @Sendable private static func runDescribe(_ arguments: Arguments) throws {
         let json = try arguments.wantsJson()
         let names = arguments.positional.isEmpty && !arguments.has("--topic") ? [] : try arguments.names(or: "--topic")
         let session = try Session(arguments)
@@ -68,6 +66,5 @@ enum TopicListing {
             let headings = !arguments.has("--no-headers")
             try TextTable.printText(described.map { $0.text(withHeadings: headings) }.joined())
         }
-        return 0
     }
 }
