@@ -57,7 +57,7 @@ extension AccessCommand {
         let policy = try session.admin { $0.accessPolicy(completion: $1) }
         let verdict = Authorizer(AccessRules(rules), policy).decide(user, from: host.flatMap(HostAddress.init), operation, resource)
         if isJson {
-            let rule = verdict.rule.map(json) ?? .null
+            let rule = verdict.rule.map { listing([$0]).objects[0] } ?? .null
             let fields = [("allowed", Json.bool(verdict.isAllowed)), ("reason", .string(verdict.reason)), ("rule", rule)]
             try Json.object(fields).print()
         } else {

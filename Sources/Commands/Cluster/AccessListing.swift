@@ -45,30 +45,20 @@ extension AccessCommand {
             }
             return operation
         }
-        let isJson = try arguments.wantsJson()
+        _ = try arguments.wantsJson()
         var rules = try Session(arguments).admin { $0.listRules(filter, completion: $1) }
         if !operations.isEmpty { rules.removeAll { !operations.contains($0.operation) } }
-        try TextTable.printText(
-            isJson ? Json.array(rules.map(json)).text + "\n" : table(rules).text(withHeadings: !arguments.has("--no-headers")))
+        try listing(rules).print(arguments)
     }
 
-    private static func table(_ rules: [AccessRule]) -> TextTable {
-        var table = TextTable("PERMISSION", "PRINCIPAL", "OPERATION", "RESOURCE", "NAME", "HOST")
-        table.rows = rules.map { rule in
-            [
-                word(rule.permission), "\(rule.principal)", word(rule.operation), word(rule.type),
-                rule.name + (rule.pattern == .prefixed ? "*" : ""), rule.host,
-            ]
-        }
-        return table
-    }
-
-    /// The names are those of Kafka.
-    static func json(_ rule: AccessRule) -> Json {
-        .object([
-            ("permission", .string(rule.permission.name)), ("principal", .string("\(rule.principal)")),
-            ("operation", .string(rule.operation.name)), ("resource_type", .string(rule.type.name)),
-            ("resource", .string(rule.name)), ("pattern", .string(rule.pattern.name)), ("host", .string(rule.host)),
-        ])
+    /// JSON has the names of Kafka.
+    static func listing(_ rules: [AccessRule]) -> Listing<AccessRule> {
+        Listing(
+            rules, .both("PERMISSION", "permission", { .string($0.permission.name) }, cell: { word($0.permission) }),
+            .both("PRINCIPAL", "principal") { .string("\($0.principal)") },
+            .both("OPERATION", "operation", { .string($0.operation.name) }, cell: { word($0.operation) }),
+            .both("RESOURCE", "resource_type", { .string($0.type.name) }, cell: { word($0.type) }),
+            .both("NAME", "resource", { .string($0.name) }, cell: { $0.name + ($0.pattern == .prefixed ? "*" : "") }),
+            .json("pattern") { .string($0.pattern.name) }, .both("HOST", "host") { .string($0.host) })
     }
 }

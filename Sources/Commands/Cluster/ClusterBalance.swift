@@ -31,6 +31,17 @@ enum ClusterBalance {
         if wantsJson { try json(report).print() } else { try print(report, arguments) }
     }
 
+    private static func listing(_ moves: [BalanceMove]) -> Listing<BalanceMove> {
+        Listing(
+            moves, .both("TOPIC", "topic") { .string($0.partition.topic) },
+            .both("PARTITION", "partition") { .int($0.partition.partition) },
+            .both("MOVE", "kind") { .string($0.kind.rawValue) }, .both("FROM", "from") { .int($0.from.rawValue) },
+            .both("TO", "to") { .int($0.to.rawValue) },
+            .both("SIZE", "bytes", { .int($0.bytes) }, cell: { $0.kind == .leader ? "-" : size($0.bytes) }),
+            .both("REASON", "reason", { .string($0.reason.rawValue) }, cell: { "\($0.reason.rawValue): \($0.explanation)" }),
+            .json("explanation") { .string($0.explanation) })
+    }
+
     // MARK: For people
 
     private static func print(_ report: BalanceReport, _ arguments: Arguments) throws {
@@ -39,14 +50,7 @@ enum ClusterBalance {
             try TextTable.printText("\n")
         }
         if !report.copies.isEmpty || !report.moves.isEmpty {
-            var table = TextTable("TOPIC", "PARTITION", "MOVE", "FROM", "TO", "SIZE", "REASON")
-            table.rows = (report.copies + report.moves).map { move in
-                [
-                    move.partition.topic, "\(move.partition.partition)", move.kind.rawValue, "\(move.from)", "\(move.to)",
-                    move.kind == .leader ? "-" : size(move.bytes), "\(move.reason.rawValue): \(move.explanation)",
-                ]
-            }
-            try table.print(arguments)
+            try listing(report.copies + report.moves).print(arguments)
             try TextTable.printText("\n")
         }
         try TextTable.printText(closingLines(report).map { $0.printable + "\n" }.joined())
@@ -91,15 +95,15 @@ enum ClusterBalance {
     private static func json(_ report: BalanceReport) -> Json {
         func load(_ load: BalanceReport.Load) -> Json {
             .object([
-                ("bytes", number(load.bytes)), ("replicas", number(load.replicas)), ("leaders", number(load.leaders)),
-                ("bytesPerSecond", number(load.traffic)),
+                ("bytes", .int(load.bytes)), ("replicas", .int(load.replicas)), ("leaders", .int(load.leaders)),
+                ("bytesPerSecond", .int(load.traffic)),
             ])
         }
         let brokers = report.brokers.map { broker in
             Json.object([
-                ("node", .int(broker.id.rawValue)), ("rack", broker.rack.map(Json.string) ?? .null),
+                ("node", .int(broker.id.rawValue)), ("rack", .optional(broker.rack)),
                 ("state", .string(broker.state)),
-                ("capacity", broker.capacity > 0 ? number(broker.capacity) : .null), ("now", load(broker.now)),
+                ("capacity", broker.capacity > 0 ? .int(broker.capacity) : .null), ("now", load(broker.now)),
                 ("planned", load(broker.planned)),
             ])
         }
@@ -109,26 +113,15 @@ enum ClusterBalance {
             ])
         }
         let cost = Json.object([
-            ("bytes", number(report.bytesToCopy)), ("bytesPerSecond", number(report.bytesPerSecond)),
+            ("bytes", .int(report.bytesToCopy)), ("bytesPerSecond", .int(report.bytesPerSecond)),
             ("leastMs", .number("\(report.leastTime.wholeMilliseconds)")),
         ])
         return .object([
             ("mode", .string(report.mode.rawValue)), ("state", .string(report.state.rawValue)),
             ("reason", report.reason.isEmpty ? .null : .string(report.reason)), ("brokers", .array(brokers)),
-            ("copies", .array(report.copies.map(json))), ("moves", .array(report.moves.map(json))),
+            ("copies", .array(listing(report.copies).objects)), ("moves", .array(listing(report.moves).objects)),
             ("partial", .bool(report.isPartial)),
-            ("stuck", .array(stuck)), ("stuckCount", number(report.obstacleCount)), ("cost", cost),
+            ("stuck", .array(stuck)), ("stuckCount", .int(report.obstacleCount)), ("cost", cost),
         ])
     }
-
-    private static func json(_ move: BalanceMove) -> Json {
-        .object([
-            ("topic", .string(move.partition.topic)), ("partition", .int(move.partition.partition)),
-            ("kind", .string(move.kind.rawValue)),
-            ("from", .int(move.from.rawValue)), ("to", .int(move.to.rawValue)), ("bytes", number(move.bytes)),
-            ("reason", .string(move.reason.rawValue)), ("explanation", .string(move.explanation)),
-        ])
-    }
-
-    private static func number(_ value: Int) -> Json { .number("\(value)") }
 }

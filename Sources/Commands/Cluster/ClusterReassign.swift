@@ -98,13 +98,12 @@ enum ClusterReassign {
     }
 
     private static func show(_ moves: [OngoingReassignment], _ arguments: Arguments) throws {
-        func json(_ nodes: [NodeId]) -> Json { .array(nodes.map { .int($0.rawValue) }) }
         try Listing(
             moves,
             .both("TOPIC", "topic") { .string($0.partition.topic) },
             .both("PARTITION", "partition") { .int($0.partition.partition) },
-            .both("REPLICAS", "replicas") { json($0.replicas) }, .both("ADDING", "adding") { json($0.adding) },
-            .both("REMOVING", "removing") { json($0.removing) }
+            .both("REPLICAS", "replicas") { .nodes($0.replicas) }, .both("ADDING", "adding") { .nodes($0.adding) },
+            .both("REMOVING", "removing") { .nodes($0.removing) }
         ).print(arguments)
     }
 

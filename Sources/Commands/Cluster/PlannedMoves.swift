@@ -32,14 +32,11 @@ struct PlannedMoves: Sendable {
     /// Prints the plan. Returns whether it must be applied.
     func show(_ session: Session, _ arguments: Arguments) throws -> Bool {
         let isExecuted = arguments.isExecuted
+        let listing = Listing(
+            steps, .both("TOPIC", "topic") { .string($0.move.partition.topic) },
+            .both("PARTITION", "partition") { .int($0.move.partition.partition) }, .both("FROM", "from") { .nodes($0.move.from) },
+            .both("TO", "to") { .nodes($0.move.to) }, .both("WHAT", "kind") { .string($0.kind) })
         if try arguments.wantsJson() {
-            func nodes(_ nodes: [NodeId]) -> Json { .array(nodes.map { .int($0.rawValue) }) }
-            let moves = steps.map { move, kind in
-                Json.object([
-                    ("topic", .string(move.partition.topic)), ("partition", .int(move.partition.partition)),
-                    ("from", nodes(move.from)), ("to", nodes(move.to)), ("kind", .string(kind)),
-                ])
-            }
             let stuck = plan.stuck.map { stuck in
                 Json.object([
                     ("topic", .string(stuck.partition.topic)), ("partition", .int(stuck.partition.partition)),
@@ -53,14 +50,12 @@ struct PlannedMoves: Sendable {
                 ])
             }
             let whole = Json.object([
-                ("executed", .bool(isExecuted)), ("moves", .array(moves)), ("folders", .array(folders)), ("stuck", .array(stuck)),
+                ("executed", .bool(isExecuted)), ("moves", .array(listing.objects)), ("folders", .array(folders)),
+                ("stuck", .array(stuck)),
             ])
             try whole.print()
         } else {
-            var table = TextTable("TOPIC", "PARTITION", "FROM", "TO", "WHAT")
-            table.rows = steps.map { move, kind in
-                [move.partition.topic, "\(move.partition.partition)", list(move.from), list(move.to), kind]
-            }
+            var table = listing.table
             table.rows += folders.map {
                 [$0.partition.topic, "\($0.partition.partition)", "\($0.broker)", "\($0.broker):\($0.folder)", "folder"]
             }
@@ -86,8 +81,6 @@ struct PlannedMoves: Sendable {
         }
         return found
     }
-
-    private func list(_ nodes: [NodeId]) -> String { nodes.map { "\($0)" }.joined(separator: ",") }
 
     /// Starts the reassignments and waits until they are complete. Returns false if the command does not wait. Moves between log
     /// directories continue in the background.

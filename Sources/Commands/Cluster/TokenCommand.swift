@@ -39,9 +39,7 @@ package enum TokenCommand {
             "token \(token.id) of \(token.owner.name) is valid until \(TimeExpression.text(token.expiresAt)); it can be renewed until "
                 + TimeExpression.text(token.endsAt))
         if isJson {
-            var fields = fields(of: token)
-            fields.append(("secret", .string(secret)))
-            try Json.object(fields).print()
+            try Listing([token], columns: columns + [.json("secret") { _ in .string(secret) }]).objects[0].print()
         } else {
             try TextTable.printText(
                 "sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username=\"\(token.id)\""
@@ -49,11 +47,13 @@ package enum TokenCommand {
         }
     }
 
-    private static func fields(of token: DelegationTokenInfo) -> [(String, Json)] {
+    private static var columns: [Listing<DelegationTokenInfo>.Column] {
         [
-            ("id", .string(token.id)), ("owner", .string("\(token.owner)")),
-            ("renewers", .array(token.renewers.map { .string("\($0)") })),
-            ("expires", .string(TimeExpression.text(token.expiresAt))), ("ends", .string(TimeExpression.text(token.endsAt))),
+            .both("ID", "id") { .string($0.id) }, .both("OWNER", "owner", { .string("\($0.owner)") }, cell: \.owner.name),
+            .json("renewers") { .array($0.renewers.map { .string("\($0)") }) },
+            .table("RENEWERS") { $0.renewers.map(\.name).joined(separator: ",") },
+            .both("EXPIRES", "expires") { .string(TimeExpression.text($0.expiresAt)) },
+            .both("ENDS", "ends") { .string(TimeExpression.text($0.endsAt)) },
         ]
     }
 
@@ -101,18 +101,6 @@ package enum TokenCommand {
     }
 
     @Sendable private static func runList(_ arguments: Arguments) throws {
-        let tokens = try tokens(try Session(arguments))
-        if try arguments.wantsJson() {
-            try Json.array(tokens.map { .object(fields(of: $0)) }).print()
-        } else {
-            var table = TextTable("ID", "OWNER", "RENEWERS", "EXPIRES", "ENDS")
-            table.rows = tokens.map { token in
-                [
-                    token.id, token.owner.name, token.renewers.map(\.name).joined(separator: ","),
-                    TimeExpression.text(token.expiresAt), TimeExpression.text(token.endsAt),
-                ]
-            }
-            try table.print(arguments)
-        }
+        try Listing(tokens(Session(arguments)), columns: columns).print(arguments)
     }
 }

@@ -33,18 +33,20 @@ struct Listing<Row> {
     init(_ rows: [Row], columns: [Column]) { (self.rows, self.columns) = (rows, columns) }
     init(_ rows: [Row], _ columns: Column...) { self.init(rows, columns: columns) }
 
-    /// Prints as `--output` and `--no-headers` ask. `document` puts the list into a greater JSON value.
-    func print(_ arguments: Arguments, document: (Json) -> Json = { $0 }) throws {
-        if try arguments.wantsJson() {
-            let objects = rows.map { row in Json.object(columns.compactMap { column in column.key.map { ($0, column.value(row)) } })
-            }
-            return try document(.array(objects)).print()
-        }
+    /// An object for each row.
+    var objects: [Json] { rows.map { row in .object(columns.compactMap { column in column.key.map { ($0, column.value(row)) } }) } }
+
+    var table: TextTable {
         let shown = columns.filter { $0.heading != nil }
         var table = TextTable()
         table.headings = shown.compactMap(\.heading)
         table.rows = rows.map { row in shown.map { $0.cell?(row) ?? $0.value(row).cell } }
-        try table.print(arguments)
+        return table
+    }
+
+    /// Prints as `--output` and `--no-headers` ask. `document` puts the list into a greater JSON value.
+    func print(_ arguments: Arguments, document: (Json) -> Json = { $0 }) throws {
+        if try arguments.wantsJson() { try document(.array(objects)).print() } else { try table.print(arguments) }
     }
 }
 
@@ -56,6 +58,8 @@ extension TextTable {
 
 extension Json {
     package func print() throws { try TextTable.printText(text + "\n") }
+
+    static func nodes(_ nodes: [NodeId]) -> Json { .array(nodes.map { .int($0.rawValue) }) }
 
     var cell: String {
         switch self {

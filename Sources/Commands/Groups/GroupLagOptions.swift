@@ -36,7 +36,7 @@ enum GroupLagOptions {
             let text =
                 json
                 ? Json.array(reports.map(GroupListing.lagDocument)).text + "\n"
-                : reports.map { GroupListing.lagTable($0.lag).text(withHeadings: !arguments.has("--no-headers")) }.joined(
+                : reports.map { GroupListing.lag($0.lag).table.text(withHeadings: !arguments.has("--no-headers")) }.joined(
                     separator: "\n")
             let repeats = arguments.has("--watch")
             // A terminal shows only the newest report; other outputs get all of them.

@@ -38,53 +38,42 @@ enum GroupListing {
         ]
     }
 
-    /// The ids of members are so long that lines with them would wrap at terminals. Programs get them.
-    static func lagTable(_ report: GroupLagReport, withIds: Bool = !StandardStream.output.isTerminal) -> TextTable {
-        var table = TextTable(
-            "GROUP", "TOPIC", "PARTITION", "CURRENT-OFFSET", "LOG-END-OFFSET", "LAG", "LAG-TIME", "RATE", "ETA",
-            "CONSUMER-ID", "HOST", "CLIENT-ID")
-        if !withIds { table.headings.removeAll { $0 == "CONSUMER-ID" } }
-        for row in report.partitions {
-            var cells = [report.group.id, row.partition.topic, "\(row.partition.partition)"]
-            cells.append(row.position.committed.map { "\($0)" } ?? "-")
-            cells.append("\(row.position.end)")
-            cells.append("\(row.lag)")
-            cells.append(row.age.map { TimeExpression.text($0) } ?? "-")
-            cells.append(row.readRate.map { rate($0) } ?? "-")
-            cells.append(row.timeLeft.map { TimeExpression.text($0) } ?? "-")
-            if withIds { cells.append(row.reader?.id ?? "-") }
-            cells += [row.reader?.host ?? "-", row.reader?.clientId ?? "-"]
-            table.rows.append(cells)
+    static func lag(_ report: GroupLagReport) -> Listing<GroupLagReport.Partition> {
+        typealias Column = Listing<GroupLagReport.Partition>.Column
+        func time(_ heading: String, _ key: String, _ time: KeyPath<GroupLagReport.Partition, Duration?>) -> Column {
+            .both(
+                heading, key, { $0[keyPath: time].map(seconds) ?? .null },
+                cell: { $0[keyPath: time].map(TimeExpression.text) ?? "-" })
         }
-        return table
+        // The ids of members are so long that lines with them would wrap at terminals. Programs get them.
+        let id = { (row: GroupLagReport.Partition) in Json.optional(row.reader?.id) }
+        let member: Column = StandardStream.output.isTerminal ? .json("member", id) : .both("CONSUMER-ID", "member", id)
+        return Listing(
+            report.partitions, .table("GROUP") { _ in report.group.id }, .both("TOPIC", "topic") { .string($0.partition.topic) },
+            .both("PARTITION", "partition") { .int($0.partition.partition) },
+            .both("CURRENT-OFFSET", "committed") { .optional($0.position.committed?.rawValue) },
+            .json("start") { .int($0.position.start.rawValue) }, .both("LOG-END-OFFSET", "end") { .int($0.position.end.rawValue) },
+            .both("LAG", "lag") { .int($0.lag) }, time("LAG-TIME", "lag_seconds", \.age),
+            .both("RATE", "read_rate") { $0.readRate.map(rate) ?? .null }, .json("write_rate") { $0.writeRate.map(rate) ?? .null },
+            time("ETA", "eta_seconds", \.timeLeft), member, .both("HOST", "host") { .optional($0.reader?.host) },
+            .both("CLIENT-ID", "client") { .optional($0.reader?.clientId) })
     }
 
     static func lagDocument(_ watched: GroupWatch.Report) -> Json {
         let report = watched.lag
-        let rows = report.partitions.map { row in
-            Json.object([
-                ("topic", .string(row.partition.topic)), ("partition", .int(row.partition.partition)),
-                ("committed", row.position.committed.map { .int($0.rawValue) } ?? .null),
-                ("start", .int(row.position.start.rawValue)), ("end", .int(row.position.end.rawValue)), ("lag", .int(row.lag)),
-                ("lag_seconds", row.age.map(seconds) ?? .null), ("read_rate", row.readRate.map { .number(rate($0)) } ?? .null),
-                ("write_rate", row.writeRate.map { .number(rate($0)) } ?? .null),
-                ("eta_seconds", row.timeLeft.map(seconds) ?? .null), ("member", .optional(row.reader?.id)),
-                ("host", .optional(row.reader?.host)), ("client", .optional(row.reader?.clientId)),
-            ])
-        }
         return .object(
             [
                 ("group", .string(report.group.id)), ("type", .string(report.group.type)),
                 ("state", .string(report.group.state)), ("paused", .bool(report.isPaused)), ("lag", .int(report.lag)),
-                ("partitions", .array(rows)),
+                ("partitions", .array(lag(report).objects)),
                 ("standstills", .array(report.standstills.map { .string($0.text) })),
             ] + (report.group.type == "share" ? watched.shares.fields : GroupTasks.fields(report.group, report.history)))
     }
 
-    private static func rate(_ value: Double) -> String {
+    private static func rate(_ value: Double) -> Json {
         // Groups may commit any offset, so the rate may exceed the range of Int64.
         let tenths = Int64(exactly: (value * 10).rounded()) ?? .max
-        return "\(tenths / 10).\(tenths % 10)"
+        return .number("\(tenths / 10).\(tenths % 10)")
     }
 
     private static func seconds(_ duration: Duration) -> Json {

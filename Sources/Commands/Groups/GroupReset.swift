@@ -101,7 +101,7 @@ enum GroupReset {
             let documents = moved.map { document($0.group, $0.moves, isExecuted) }
             text = (selection.isOne ? documents.first ?? .null : .array(documents)).text + "\n"
         } else {
-            text = table(moved).text(withHeadings: !arguments.has("--no-headers"))
+            text = listing(moved).table.text(withHeadings: !arguments.has("--no-headers"))
         }
         try TextTable.printText(text)
         if !arguments.has("--export") {
@@ -281,19 +281,17 @@ enum GroupReset {
 
     // MARK: Printing
 
-    private static func table(_ moved: [(group: String, moves: [Move])]) -> TextTable {
-        var table = TextTable("GROUP", "TOPIC", "PARTITION", "CURRENT-OFFSET", "NEW-OFFSET", "CHANGE")
-        for (group, moves) in moved {
-            table.rows += moves.map { move in
-                let committed = move.position.committed
-                let change = move.to - (committed ?? move.position.next)
-                return [
-                    group, move.partition.topic, "\(move.partition.partition)", committed.map { "\($0)" } ?? "-", "\(move.to)",
-                    change > 0 ? "+\(change)" : "\(change)",
-                ]
-            }
+    private static func listing(_ moved: [(group: String, moves: [Move])]) -> Listing<(group: String, move: Move)> {
+        func change(_ move: Move) -> String {
+            let change = move.to - (move.position.committed ?? move.position.next)
+            return change > 0 ? "+\(change)" : "\(change)"
         }
-        return table
+        return Listing(
+            moved.flatMap { group, moves in moves.map { (group, $0) } }, .table("GROUP", \.group),
+            .both("TOPIC", "topic") { .string($0.move.partition.topic) },
+            .both("PARTITION", "partition") { .int($0.move.partition.partition) },
+            .both("CURRENT-OFFSET", "current") { .optional($0.move.position.committed?.rawValue) },
+            .both("NEW-OFFSET", "new") { .int($0.move.to.rawValue) }, .table("CHANGE") { change($0.move) })
     }
 
     private static func csv(_ moved: [(group: String, moves: [Move])], namesGroups: Bool, withMetadata: Bool) -> String {
@@ -307,12 +305,7 @@ enum GroupReset {
     }
 
     private static func document(_ group: String, _ moves: [Move], _ isExecuted: Bool) -> Json {
-        let rows = moves.map { move in
-            Json.object([
-                ("topic", .string(move.partition.topic)), ("partition", .int(move.partition.partition)),
-                ("current", move.position.committed.map { .int($0.rawValue) } ?? .null), ("new", .int(move.to.rawValue)),
-            ])
-        }
+        let rows = listing([(group, moves)]).objects
         return .object([("group", .string(group)), ("executed", .bool(isExecuted)), ("partitions", .array(rows))])
     }
 }

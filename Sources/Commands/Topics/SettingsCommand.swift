@@ -177,7 +177,7 @@ struct SettingsOwner: Sendable {
     }
 
     private func show(_ arguments: Arguments) throws {
-        let json = try arguments.wantsJson()
+        _ = try arguments.wantsJson()
         var (resource, words) = try target(arguments)
         let session = try Session(arguments)
         if resource == .broker(nil) {
@@ -191,13 +191,7 @@ struct SettingsOwner: Sendable {
         let found = entries.filter { entry in
             (words.isEmpty || words.contains { entry.name.contains($0) }) && !(arguments.has("--changed") && entry.source == 5)
         }
-        if json {
-            try Json.array(found.map(\.json)).print()
-            return
-        }
-        var table = TextTable("SETTING", "VALUE", "MEANS", "FROM")
-        table.rows = found.map { [$0.name, $0.shownValue, $0.meaning ?? "-", $0.sourceName] }
-        try table.print(arguments)
+        try ConfigEntry.listing(found).print(arguments)
     }
 }
 
@@ -230,9 +224,11 @@ extension ConfigEntry {
 
     var shownValue: String { isSensitive ? "[hidden]" : value ?? "-" }
 
-    var json: Json {
-        .object([
-            ("name", .string(name)), ("value", .optional(value)), ("source", .string(sourceName)), ("readOnly", .bool(isReadOnly)),
-        ])
+    static func listing(_ entries: [ConfigEntry]) -> Listing<ConfigEntry> {
+        Listing(
+            entries, .both("SETTING", "name") { .string($0.name) },
+            .both("VALUE", "value", { .optional($0.value) }, cell: \.shownValue),
+            .table("MEANS") { $0.meaning ?? "-" }, .both("FROM", "source") { .string($0.sourceName) },
+            .json("readOnly") { .bool($0.isReadOnly) })
     }
 }

@@ -26,7 +26,7 @@ struct TopicDescription {
             let meaning = entry.meaning.map { " (\($0))" } ?? ""
             return ["  \(entry.name)=\(entry.shownValue)\(meaning)", entry.sourceName]
         }
-        return head + lines.text(withHeadings: false) + partitions.text(withHeadings: withHeadings)
+        return head + lines.text(withHeadings: false) + partitions.table.text(withHeadings: withHeadings)
             + gaps.map { $0.printable + "\n" }.joined()
     }
 
@@ -41,34 +41,24 @@ struct TopicDescription {
 
     private func list(_ nodes: [NodeId]) -> String { nodes.map { "\($0)" }.joined(separator: ",") }
 
-    private var partitions: TextTable {
-        var table = TextTable("PARTITION", "LEADER", "EPOCH", "REPLICAS", "ISR", "OFFLINE")
-        table.rows = topic.partitions.map { partition in
-            [
-                "\(partition.partition)", partition.leader == .none ? "none" : "\(partition.leader)",
-                "\(partition.leaderEpoch)", list(partition.replicas), list(partition.inSync),
-                partition.offline.isEmpty ? "-" : list(partition.offline),
-            ]
-        }
-        return table
+    private var partitions: Listing<PartitionInfo> {
+        Listing(
+            topic.partitions, .both("PARTITION", "partition") { .int($0.partition) },
+            .both("LEADER", "leader", { .int($0.leader.rawValue) }, cell: { $0.leader == .none ? "none" : "\($0.leader)" }),
+            .both("EPOCH", "leaderEpoch") { .int($0.leaderEpoch.rawValue) },
+            .both("REPLICAS", "replicas", { .nodes($0.replicas) }, cell: { list($0.replicas) }),
+            .both("ISR", "isr", { .nodes($0.inSync) }, cell: { list($0.inSync) }),
+            .both("OFFLINE", "offline") { .nodes($0.offline) })
     }
 
     var json: Json {
-        func nodes(_ nodes: [NodeId]) -> Json { .array(nodes.map { .int($0.rawValue) }) }
-        let partitions = topic.partitions.map { partition in
-            Json.object([
-                ("partition", .int(partition.partition)), ("leader", .int(partition.leader.rawValue)),
-                ("leaderEpoch", .int(partition.leaderEpoch.rawValue)), ("replicas", nodes(partition.replicas)),
-                ("isr", nodes(partition.inSync)), ("offline", nodes(partition.offline)),
-            ])
-        }
-        return .object([
+        .object([
             ("name", .string(topic.name)), ("id", .string(topic.id.description)),
-            ("internal", .bool(topic.isInternal)), ("partitions", .array(partitions)),
+            ("internal", .bool(topic.isInternal)), ("partitions", .array(partitions.objects)),
             ("missingRecords", .array(gaps.map(Json.string))),
             // The values that the topic sets itself, and all effective values.
             ("configs", settings == nil ? .null : .object(own.map { ($0.name, .optional($0.value)) })),
-            ("settings", settings.map { .array($0.map(\.json)) } ?? .null),
+            ("settings", settings.map { .array(ConfigEntry.listing($0).objects) } ?? .null),
         ])
     }
 }
