@@ -11,6 +11,11 @@ package struct ManagementCall: Sendable {
         case get = "GET", put = "PUT", post = "POST", delete = "DELETE"
     }
 
+    /// The properties that a published message may have. The API would leave out others without a word.
+    package static let propertyNames = [
+        "content_type", "content_encoding", "delivery_mode", "priority", "correlation_id", "reply_to", "expiration", "message_id",
+        "timestamp", "type", "user_id", "app_id",
+    ]
     /// A broker reads 1 MiB of such a request.
     fileprivate static let bodyMax = 1_000_000
 

@@ -133,40 +133,13 @@ extension Admin {
                     groups.append((node, [item]))
                 }
             }
-            let collector = OffsetCollector(found, groups.count, completion)
-            for group in groups {
+            let join = { (result: Result<[FoundOffset], ClientError>) in completion(result.map { found + $0 }) }
+            gatherAll(groups, completion: join) { group, done in
                 send(group.node, group.items) { result in
-                    guard case .failure(.refused(.notLeaderOrFollower, _)) = result else { return collector.add(result) }
-                    collector.add(.success(group.items.map { FoundOffset($0.0, .none, code: .notLeaderOrFollower) }))
+                    guard case .failure(.refused(.notLeaderOrFollower, _)) = result else { return done(result) }
+                    done(.success(group.items.map { FoundOffset($0.0, .none, code: .notLeaderOrFollower) }))
                 }
             }
-        }
-    }
-}
-
-/// Collects the responses of several brokers.
-private final class OffsetCollector {
-    private var found: [FoundOffset]
-    private var missing: Int
-    private let completion: ResultHandler<[FoundOffset]>
-
-    init(_ found: [FoundOffset], _ count: Int, _ completion: @escaping ResultHandler<[FoundOffset]>) {
-        self.found = found
-        missing = count
-        self.completion = completion
-        if count == 0 { completion(.success(found)) }
-    }
-
-    func add(_ result: Result<[FoundOffset], ClientError>) {
-        guard missing > 0 else { return }
-        switch result {
-        case .failure(let error):
-            missing = 0
-            completion(.failure(error))
-        case .success(let more):
-            found += more
-            missing -= 1
-            if missing == 0 { completion(.success(found)) }
         }
     }
 }

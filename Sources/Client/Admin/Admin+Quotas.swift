@@ -10,6 +10,12 @@ package struct QuotaInfo: Sendable {
     package var names: [String: String?]
     /// The limits, by the names of the protocol.
     package var values: [String: Double]
+
+    /// The entity with `names` in words, such as `user alice with every client-id`.
+    package static func text(_ names: [String: String?]) -> String {
+        names.sorted { $0.key > $1.key }.map { type, name in name.map { "\(type) \($0)" } ?? "every \(type)" }.joined(
+            separator: " with ")
+    }
 }
 
 extension Admin {

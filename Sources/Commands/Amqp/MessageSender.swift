@@ -10,10 +10,6 @@ import Records
 final class MessageSender {
     /// In Base64 it must fit into a request.
     private static let bodyMax = 512 << 10
-    private static let propertyNames = [
-        "content_type", "content_encoding", "delivery_mode", "priority", "correlation_id", "reply_to", "expiration", "message_id",
-        "timestamp", "type", "user_id", "app_id",
-    ]
     static let propertyOption = OptionSpec(
         "--set", value: "NAME=VALUE", "Set a property of AMQP, such as content_type, priority or expiration. May be repeated.")
 
@@ -32,8 +28,8 @@ final class MessageSender {
         maker = try arguments.recordMaker()
         for text in arguments.all("--set") {
             let name = Arguments.key(in: text).replacing("-", with: "_")
-            guard MessageSender.propertyNames.contains(name), text.contains("=") else {
-                let names = MessageSender.propertyNames.joined(separator: ", ")
+            guard ManagementCall.propertyNames.contains(name), text.contains("=") else {
+                let names = ManagementCall.propertyNames.joined(separator: ", ")
                 throw UsageError(description: "--set \(text): expected NAME=VALUE with one of \(names)")
             }
             properties[name] = String(text.drop { $0 != "=" }.dropFirst())

@@ -88,11 +88,6 @@ package enum QuotaCommand {
         return names
     }
 
-    private static func text(_ names: [String: String?]) -> String {
-        names.sorted { $0.key > $1.key }.map { type, name in name.map { "\(type) \($0)" } ?? "every \(type)" }
-            .joined(separator: " with ")
-    }
-
     /// Whole numbers without a point.
     private static func text(_ value: Double) -> String { Int64(exactly: value).map { "\($0)" } ?? "\(value)" }
 
@@ -134,7 +129,7 @@ package enum QuotaCommand {
             guard let text = arguments.value("--" + quota.name) else { continue }
             guard (quota.key == connections) == (names["ip"] != nil) else {
                 throw UsageError(
-                    description: "--\(quota.name) is no limit for \(Self.text(names)): IP addresses have --connections and no"
+                    description: "--\(quota.name) is no limit for \(QuotaInfo.text(names)): IP addresses have --connections and no"
                         + " other")
             }
             values[quota.key] = try limit(quota, text)
@@ -147,7 +142,7 @@ package enum QuotaCommand {
         try session.admin { $0.alterQuotas(of: names, wanted, completion: $1) }
         for quota in quotas {
             guard let value = wanted[quota.key].flatMap(\.self) else { continue }
-            session.printDiagnostic("\(quota.name) of \(text(names)): \(quota.text(value))")
+            session.printDiagnostic("\(quota.name) of \(QuotaInfo.text(names)): \(quota.text(value))")
         }
     }
 
@@ -206,11 +201,11 @@ package enum QuotaCommand {
         let session = try Session(arguments)
         let present = try found(session, of: names).first { $0.names.count == names.count }?.values.keys.sorted() ?? []
         let removed = present.filter { wanted.isEmpty || wanted.contains($0) }
-        guard !removed.isEmpty else { throw Failure("there is no such limit for \(text(names))", .notFound) }
+        guard !removed.isEmpty else { throw Failure("there is no such limit for \(QuotaInfo.text(names))", .notFound) }
         try session.admin { admin, done in
             admin.alterQuotas(of: names, Dictionary(uniqueKeysWithValues: removed.map { ($0, nil) }), completion: done)
         }
         let shown = removed.map { key in quotas.first { $0.key == key }?.name ?? key }
-        session.printDiagnostic("removed from \(text(names)): \(shown.joined(separator: ", "))")
+        session.printDiagnostic("removed from \(QuotaInfo.text(names)): \(shown.joined(separator: ", "))")
     }
 }

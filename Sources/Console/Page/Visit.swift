@@ -49,6 +49,8 @@ struct Page {
 
 /// Why a page cannot be shown or an action was not done, for the person who asked.
 struct Problem: Error {
+    static let incompleteForm = Problem("This form is not complete. Nothing was changed.")
+
     var status: Int
     var text: String
     /// The name of the field with the cause; empty if it is none.

@@ -114,7 +114,7 @@ enum AccessPages {
         var table = Table("Quotas", [.text("Whose"), .text("Limit"), .number("Value"), .text("")])
         let word = visit.query["q"].lowercased()
         table.empty = word.isEmpty ? "No client has a limit." : "No limit has “\(word)”."
-        let named = found.map { (quota: $0, text: QuotaForms.text($0.names)) }
+        let named = found.map { (quota: $0, text: QuotaInfo.text($0.names)) }
         let limits = named.filter { word.isEmpty || $0.text.lowercased().contains(word) }.sorted { $0.text < $1.text }.flatMap {
             item in
             item.quota.values.sorted { $0.key < $1.key }.map {

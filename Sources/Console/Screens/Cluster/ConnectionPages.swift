@@ -111,9 +111,7 @@ enum ConnectionPages {
     }
 
     private static func close(_ form: Query, _ visit: Visit) throws -> Reply {
-        guard let broker = Int32(form["broker"]), let number = UInt64(form["number"]) else {
-            throw Problem("This form is not complete. Nothing was changed.")
-        }
+        guard let broker = Int32(form["broker"]), let number = UInt64(form["number"]) else { throw Problem.incompleteForm }
         try visit.person.ask { $0.closeConnection(number, of: NodeId(broker), completion: $1) }
         return .redirect("?\(visit.query.text)")
     }

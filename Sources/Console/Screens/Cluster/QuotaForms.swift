@@ -16,11 +16,6 @@ enum QuotaForms {
 
     static func title(_ key: String) -> String { titles.first { $0.value == key }?.title ?? key }
 
-    static func text(_ names: [String: String?]) -> String {
-        names.sorted { $0.key > $1.key }.map { type, name in name.map { "\(type) \($0)" } ?? "every \(type)" }.joined(
-            separator: " with ")
-    }
-
     static func text(_ value: Double, _ key: String) -> String {
         key.hasSuffix("byte_rate") ? "\(Figures.bytes(Int(min(value, 1e18))))" : Figures.short(value)
     }
@@ -41,7 +36,7 @@ enum QuotaForms {
         let entity = names.sorted { $0.key < $1.key }.flatMap { type, name in
             [(name: "entity", value: type), (name: "entity-name", value: name.map { "=\($0)" } ?? "")]
         }
-        let meaning = "Delete the limit of \(text(names))"
+        let meaning = "Delete the limit of \(QuotaInfo.text(names))"
         return ActionButton(title: "Delete", action: "delete", fields: entity + [("key", key)], meaning: meaning).html(for: person)
     }
 

@@ -57,7 +57,7 @@ enum RuleForms {
         let principal = user.contains(":") ? Principal(user) : Principal(user: user)
         guard let principal, !principal.name.isEmpty else { throw Problem("Name a user.") }
         guard let type = ResourceType(query["type"]), let operation = AccessOperation(query["operation"]) else {
-            throw Problem("This form is not complete. Nothing was changed.")
+            throw Problem.incompleteForm
         }
         guard operation == .all || type.operations.contains(operation) else {
             let known = type.operations.map(word).joined(separator: ", ")
@@ -83,9 +83,7 @@ enum RuleForms {
     }
 
     static func change(_ form: Query, _ person: Person) throws -> Reply {
-        guard let permission = Permission(form["permission"]) else {
-            throw Problem("This form is not complete. Nothing was changed.")
-        }
+        guard let permission = Permission(form["permission"]) else { throw Problem.incompleteForm }
         if form["action"] == "create" {
             let wanted = try rule(form, permission)
             try person.ask { $0.createRules([wanted], completion: $1) }
@@ -94,7 +92,7 @@ enum RuleForms {
         guard let type = ResourceType(form["type"]), let operation = AccessOperation(form["operation"]),
             let pattern = PatternType(form["pattern"]),
             let principal = Principal(form.exact("user"))
-        else { throw Problem("This form is not complete. Nothing was changed.") }
+        else { throw Problem.incompleteForm }
         let filter = AccessFilter(
             type: type, name: form.exact("name"), pattern: .exactly(pattern), principal: principal, host: form.exact("host"),
             operation: operation,

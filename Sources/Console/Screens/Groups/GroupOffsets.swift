@@ -254,9 +254,7 @@ enum GroupOffsets {
     private static func apply(_ form: Query, _ link: GroupLink) throws -> Reply {
         let offsets = offsets(in: form.exact("moves"))
         let seen = Dictionary(Self.offsets(in: form.exact("seen")).map { ($0.partition, $0.offset) }) { first, _ in first }
-        guard !offsets.isEmpty, offsets.count <= partitionsMax else {
-            throw Problem("This form is not complete. Nothing was changed.")
-        }
+        guard !offsets.isEmpty, offsets.count <= partitionsMax else { throw Problem.incompleteForm }
         let history = try? link.history()
         var (removed, passed) = (0, 0)
         func change() throws {

@@ -95,7 +95,7 @@ enum GroupPage {
         switch action {
         case "pause": try visit.person.ask { $0.setPause(of: name, "-1", completion: $1) }
         case "resume": try visit.person.ask { $0.setPause(of: name, nil, completion: $1) }
-        default: throw Problem("This form is not complete. Nothing was changed.")
+        default: throw Problem.incompleteForm
         }
         return .redirect("group?name=\(Query.encoded(name))")
     }

@@ -37,9 +37,7 @@ enum BindingForms {
 
     static func unbind(_ form: Query, at place: AmqpPlace, _ person: Person) throws -> Reply {
         let ends = Query(form["binding"])
-        guard let kind = AmqpPlace.Kind(rawValue: ends["kind"]) else {
-            throw Problem("This form is not complete. Nothing was changed.")
-        }
+        guard let kind = AmqpPlace.Kind(rawValue: ends["kind"]) else { throw Problem.incompleteForm }
         let target = AmqpPlace(kind, ends.exact("target"), in: place.host)
         try person.api(.delete, path(from: ends.exact("source"), to: target) + [ends.exact("key")])
         return .redirect(place.address())

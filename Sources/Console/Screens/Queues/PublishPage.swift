@@ -4,12 +4,6 @@ import Bytes
 import Client
 
 enum PublishPage {
-    /// The API would leave out others without a word.
-    private static let propertyNames = [
-        "content_type", "content_encoding", "delivery_mode", "priority", "correlation_id", "reply_to", "expiration", "message_id",
-        "timestamp", "type", "user_id", "app_id",
-    ]
-
     static func show(_ visit: Visit) throws -> Reply {
         let place = AmqpPlace(visit)
         let object = try visit.person.api(.get, place.path)
@@ -32,8 +26,8 @@ enum PublishPage {
 
     private static func publish(_ form: Query, to place: AmqpPlace, _ person: Person) throws -> Html {
         var properties = try form.pairs(in: "properties")
-        if let (unknown, _) = properties.first(where: { !propertyNames.contains($0.0) }) {
-            throw Problem("“\(unknown)” is no property: there are \(propertyNames.joined(separator: ", ")).")
+        if let (unknown, _) = properties.first(where: { !ManagementCall.propertyNames.contains($0.0) }) {
+            throw Problem("“\(unknown)” is no property: there are \(ManagementCall.propertyNames.joined(separator: ", ")).")
         }
         if case let headers = try form.pairs(in: "headers"), !headers.isEmpty { properties.append(("headers", .object(headers))) }
         let (exchange, key) =
