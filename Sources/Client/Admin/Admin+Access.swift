@@ -2,7 +2,6 @@
 
 package import Access
 import Basics
-import Environment
 import WireProtocol
 
 extension Admin {

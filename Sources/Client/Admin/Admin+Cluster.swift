@@ -1,8 +1,6 @@
 // The description of the cluster: its id, its controller, its brokers.
 
 package import Basics
-import Channel
-import Environment
 import WireProtocol
 
 /// The id and the nodes of a cluster.

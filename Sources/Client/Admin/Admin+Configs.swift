@@ -1,8 +1,6 @@
 // Configurations of topics, brokers and groups.
 
 package import Basics
-import Channel
-import Environment
 import WireProtocol
 
 /// The owner of a configuration. `type` is the number in the protocol.

@@ -2,7 +2,6 @@
 
 package import Basics
 import Bytes
-import Environment
 import WireProtocol
 
 /// A group in the list of a broker.

@@ -1,8 +1,6 @@
 // Registered brokers, leader elections and unregistering brokers.
 
 package import Basics
-import Channel
-import Environment
 import WireProtocol
 
 /// A registered broker.

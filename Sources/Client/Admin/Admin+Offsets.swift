@@ -1,7 +1,6 @@
 // Requests to the leaders of partitions: finding offsets and deleting records.
 
 package import Basics
-import Channel
 import Environment
 import WireProtocol
 

@@ -1,8 +1,6 @@
 // The metadata quorum as its leader describes it (KIP-595, KIP-836).
 
 package import Basics
-import Channel
-import Environment
 import WireProtocol
 
 /// The leader of the quorum and the progress of its replicas.

@@ -1,7 +1,6 @@
 // Quotas of clients (KIP-546).
 
 import Basics
-import Environment
 import WireProtocol
 
 /// The quotas of one entity: a user, a client id, both, or an IP address.

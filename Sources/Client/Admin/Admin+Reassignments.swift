@@ -1,8 +1,6 @@
 // Reassignments of partitions to other brokers (KIP-455) and log directories (KIP-113).
 
 package import Basics
-import Channel
-import Environment
 import WireProtocol
 
 /// A reassignment that has not completed.

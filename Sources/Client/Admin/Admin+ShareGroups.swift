@@ -1,7 +1,6 @@
 // Share groups: their members, and where they begin to read in each partition.
 
 package import Basics
-import Environment
 import WireProtocol
 
 /// How far a share group has come in a partition.

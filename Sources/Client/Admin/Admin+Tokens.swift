@@ -2,7 +2,6 @@
 
 package import Basics
 import Bytes
-import Environment
 import WireProtocol
 
 /// A delegation token with its secret.

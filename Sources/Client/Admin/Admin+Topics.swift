@@ -1,7 +1,6 @@
 // Topics: creating, deleting, extending, listing and describing them.
 
 package import Basics
-import Channel
 import Environment
 import WireProtocol
 

@@ -2,7 +2,6 @@
 
 import Basics
 import Bytes
-import Environment
 import WireProtocol
 
 /// A user with one of its mechanisms: 1 for SCRAM-SHA-256, 2 for SCRAM-SHA-512.

@@ -5,7 +5,6 @@
 // fails when there is no response. Topics are in `Admin+Topics`, configurations in `Admin+Configs`, offsets in `Admin+Offsets`.
 
 package import Basics
-import Channel
 import Environment
 import WireProtocol
 

@@ -1,7 +1,6 @@
 // Checks whether a group has a coordinator, and finds the reason if it has none: a member would wait forever.
 
 import Basics
-import Environment
 import WireProtocol
 
 extension Admin {

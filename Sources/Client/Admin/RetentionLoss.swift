@@ -2,8 +2,6 @@
 // their age or by the size of the partitions.
 
 package import Basics
-import Channel
-import Environment
 import WireProtocol
 
 /// The oldest records that a change of settings would delete.

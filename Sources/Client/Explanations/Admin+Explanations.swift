@@ -2,7 +2,6 @@
 // to them, the changes of the cluster, and rejected requests.
 
 package import Basics
-import Environment
 import WireProtocol
 
 /// A connection of a client or of another node.

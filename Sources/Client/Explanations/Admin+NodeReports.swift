@@ -1,8 +1,6 @@
 // Reports of single brokers: their log directories and metrics.
 
 package import Basics
-import Channel
-import Environment
 import WireProtocol
 
 /// A replica in a log directory of a broker.

@@ -1,7 +1,6 @@
 // Which metrics clients shall push (KIP-714).
 
 import Basics
-import Environment
 import WireProtocol
 
 package struct MetricSubscription: Hashable, Sendable {

@@ -1,7 +1,6 @@
 // How many messages of a queue are ready, held, delayed and dead. The commands and the console show it.
 
 import Basics
-import Environment
 
 package struct QueueReport: Sendable {
     /// What the names of the topic and the group of a queue begin with, if `martlet queue` has made it.

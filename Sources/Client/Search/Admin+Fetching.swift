@@ -2,7 +2,6 @@
 
 package import Basics
 import Bytes
-import Environment
 import Records
 import WireProtocol
 

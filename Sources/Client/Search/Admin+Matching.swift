@@ -3,7 +3,6 @@
 
 import Basics
 import Bytes
-import Environment
 package import Records
 import WireProtocol
 
