@@ -1,6 +1,6 @@
 // AMQP 0-9-1 on a connection: frames, the handshake and heartbeats. Whole commands go to `AmqpHost`, which says what to send.
 //
-// The connection reads nothing while 1 MiB of its commands is not handled, or while the host has no memory for its messages.
+// The connection reads nothing while 512 KiB of its commands are not handled, or while the host has no memory for its messages.
 //
 // Owner: the loop of its connection.
 
@@ -16,7 +16,7 @@ final class AmqpSession: Session {
     private static let handshakeTimeout = Duration.seconds(10)
     /// Time for the client to agree that the connection is closed, and to read what is left.
     private static let closeTimeout = Duration.seconds(3)
-    private static let unhandledMax = 1 << 20
+    private static let unhandledMax = 512 << 10
     /// The host learns of sent bytes in steps of this size.
     private static let sentStep = 64 << 10
 

@@ -14,7 +14,7 @@ import Replication
 
 final class QueueLog {
     /// Chunks that a log keeps for further reads, and the bytes of those of all logs.
-    private static let chunksMax = 4
+    private static let chunksMax = 3
     private static let cachedMax = 32 << 20
     /// The bytes of one read. Those from memory cost little each, so that all logs in use share `readsTogether` for them.
     private static let readSizes = (16 << 10)...(128 << 10)

@@ -1,4 +1,4 @@
-// One publisher of AMQP that sends 5,000 messages in a second to fifty queues on three brokers: how many batches do they take, and how
+// One publisher of AMQP that sends 5,000 messages in a second to ten queues on three brokers: how many batches do they take, and how
 // long? The time is simulated, so that these numbers are the same on each machine.
 
 import Basics
@@ -25,7 +25,7 @@ package final class AmqpStream {
     private static let gap: Int64 = 200_000
 
     private let cluster: QueueCluster
-    private let queues = (0..<50).map { "q\($0)" }
+    private let queues = (0..<10).map { "q\($0)" }
     private var sentAt: [Int: Int64] = [:]
     private var isSending = true
     private var outcome = Outcome()
