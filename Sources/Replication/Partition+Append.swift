@@ -98,13 +98,13 @@ extension Partition {
         }
         switch next {
         case .nothing: break
-        case .write: loop.runNext { self.decide(on: loop) }
+        case .write: loop.runNext { self.passLane(on: loop) }
         case .reject(let error): request.completion(.done(.rejected(error)))
         }
     }
 
     /// Begins the next use of the lane: another user, or all queued appends. Frees the lane if there is none.
-    func decide(on loop: any EventLoop) {
+    func passLane(on loop: any EventLoop) {
         enum Next { case none, other(@Sendable () -> Void), append([AppendRequest], LeaderEpoch, isChecked: Bool) }
         let next = state.withLock { state -> Next in
             if !state.laneWaiters.isEmpty { return .other(state.laneWaiters.removeFirst()) }
@@ -191,7 +191,7 @@ extension Partition {
             log.rollBack(plan)
             folder.returnSpace(requests.byteCount)
             for request in requests { request.completion(.done(.rejected(.storage(error)))) }
-            loop.post { self.decide(on: loop) }
+            loop.post { self.passLane(on: loop) }
             return false
         }
     }
@@ -240,7 +240,7 @@ extension Partition {
         }
         if let committed, committed < end { rejectTooFewInSync() }
         if waitsForSync { onSyncDue(self) } else { syncLater(on: loop) }
-        if more { loop.post { self.decide(on: loop) } }
+        if more { loop.post { self.passLane(on: loop) } }
     }
 }
 

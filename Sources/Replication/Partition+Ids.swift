@@ -57,7 +57,7 @@ extension Partition {
         for (request, error) in turn.rejected + (leads ? [] : kept.map { ($0, .notLeader) }) {
             request.completion(.done(.rejected(error)))
         }
-        guard leads, !turn.appended.isEmpty else { return decide(on: loop) }
+        guard leads, !turn.appended.isEmpty else { return passLane(on: loop) }
         appendWithinLimits(turn.appended, epoch, on: loop)
     }
 }

@@ -154,6 +154,6 @@ extension Partition {
             state.isWriting = state.hasMore
             return state.isWriting
         }
-        if hasMore { loop.post { self.decide(on: loop) } }
+        if hasMore { loop.post { self.passLane(on: loop) } }
     }
 }
