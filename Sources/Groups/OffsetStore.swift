@@ -46,6 +46,7 @@ package struct OffsetStore: Sendable {
     private var committed: [String: ByTopic] = [:]
     /// By producer id, then by group. A group stays until the end of the transaction, although its offsets may be deleted before.
     private var pending: [Int64: [String: ByTopic]] = [:]
+    /// The producer ids by group: `openTransactions[group]` contains `id` exactly if `pending[id][group] != nil`.
     private var openTransactions: [String: Set<Int64>] = [:]
     private var nextOrder: UInt64 = 0
 
@@ -113,7 +114,8 @@ package struct OffsetStore: Sendable {
         guard let groups = pending.removeValue(forKey: producerId) else { return }
         for (group, topics) in groups {
             if isCommitted { commit(topics, of: group) }
-            openTransactions[group]?.remove(producerId)
+            let removed = openTransactions[group]?.remove(producerId)
+            precondition(removed != nil, "a group knows each transaction that has offsets of it")
             if openTransactions[group]?.isEmpty ?? false { openTransactions[group] = nil }
         }
     }

@@ -80,6 +80,7 @@ final class AlterPartitionSender {
     }
 
     private func handleResponse(_ changes: [Change], _ response: AlterPartitionResponse?) {
+        precondition(isRequestInFlight, "one request for in-sync sets is in flight at a time")
         isRequestInFlight = false
         var mustRetry = false
         for change in changes {

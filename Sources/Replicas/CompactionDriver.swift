@@ -75,6 +75,7 @@ final class CompactionDriver {
     }
 
     private func handleSearchResult(_ run: CompactionRun?) {
+        precondition(isSearching, "one search for a log to compact runs at a time")
         isSearching = false
         guard let run else { return }
         advance(run)

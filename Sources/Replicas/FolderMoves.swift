@@ -43,7 +43,10 @@ final class FolderMoves {
     private var moves: [TopicPartition: Move] = [:]
     /// Moves whose next step is due, in order.
     private var ready: [TopicPartition] = []
-    private var stepsInFlight = 0
+    /// Steps and swaps on the pool. `0 <= stepsInFlight <= stepsMax`.
+    private var stepsInFlight = 0 {
+        didSet { precondition((0...stepsMax).contains(stepsInFlight), "each step ends once, and at most `stepsMax` run") }
+    }
 
     init(service: ReplicaService, loop: any EventLoop) {
         self.service = service

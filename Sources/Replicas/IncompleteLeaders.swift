@@ -77,6 +77,7 @@ final class IncompleteLeaders {
     }
 
     private func finishCheck(_ waiting: [Waiting], _ reached: [NodeId: [TopicPartition: LogReach]]) {
+        precondition(isChecking, "one check of the other replicas runs at a time")
         isChecking = false
         let image = service.image
         for (partition, missing) in waiting {

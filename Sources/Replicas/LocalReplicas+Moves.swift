@@ -94,6 +94,7 @@ extension LocalReplicas {
         log.pauseCompaction(true)
         let isCurrent = state.withLock { state in
             guard state.replicas[id]?.partition === known.partition else { return false }
+            precondition(state.futures[id] == nil, "a replica has one future replica")
             state.futures[id] = FutureReplica(log: copy, folder: folder, replica: known.partition)
             return true
         }
@@ -166,6 +167,7 @@ extension LocalReplicas {
             guard !state.isClosed, let future = state.futures[id], let known = state.replicas[id],
                 known.partition === future.replica, !known.folder.health.isOffline, !future.folder.health.isOffline
             else { return nil }
+            precondition(known.folder !== future.folder, "a future replica is in another log directory than its replica")
             return future
         }
     }

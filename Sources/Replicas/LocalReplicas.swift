@@ -40,14 +40,18 @@ package final class LocalReplicas: Sendable {
         var unassigned: [ReplicaDirectory] = []
         /// Those of them whose directory is being sent to the controller.
         var reported: Set<ReplicaDirectory> = []
-        /// Future replicas of folder moves.
+        /// Future replicas of folder moves. `futures[id].folder !== replicas[id].folder` while both are of the same replica.
         var futures: [TopicPartition: FutureReplica] = [:]
         /// Log directories for replicas that this node does not have yet.
         var preferred: [TopicPartition: LogFolder] = [:]
         /// Log directories that get no new replicas while others are online (KIP-1066).
         var cordoned: Set<Uuid> = []
-        /// Compactions in progress.
-        var compactions: [CompactionRun] = []
+        /// Compactions in progress, at most one for each partition.
+        var compactions: [CompactionRun] = [] {
+            didSet {
+                precondition(Set(compactions.map(\.log.partition)).count == compactions.count, "a log has one compaction at a time")
+            }
+        }
         var isClosed = false
         /// The metadata have the registration of this process.
         var isRegistered = false
@@ -167,6 +171,7 @@ package final class LocalReplicas: Sendable {
                 let known = before?.replicas[index].flatMap { $0.folder.isOffline || hasFailed(id) ? nil : $0 }
                 let replica =
                     if let known { known } else { try open(id, topicId: topic.id, partition, configuration) }
+                precondition(replica.topicId == topic.id, "a topic never gets the log of another one with its name")
                 recordDirectory(of: id, topicId: topic.id, partition)
                 applyRole(partition, replica, configuration)
                 replicas[index] = replica

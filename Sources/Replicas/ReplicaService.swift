@@ -177,6 +177,7 @@ package final class ReplicaService: Sendable {
 
     private func applied(_ affected: Set<Uuid>?, _ completions: [Confined<() -> Void>]) {
         let next = state.withLock { state in
+            precondition(state.isApplying, "the application of an image ends once")
             defer { state.pendingView = nil }
             state.isApplying = state.pendingView != nil
             return state.pendingView

@@ -107,6 +107,7 @@ extension Partition {
     func passLane(on loop: any EventLoop) {
         enum Next { case none, other(@Sendable () -> Void), append([AppendRequest], LeaderEpoch, isChecked: Bool) }
         let next = state.withLock { state -> Next in
+            assert(state.isWriting, "only the user of the lane passes it on")
             if !state.laneWaiters.isEmpty { return .other(state.laneWaiters.removeFirst()) }
             guard !state.queue.isEmpty, let epoch = state.leader?.epoch else {
                 state.isWriting = false

@@ -142,6 +142,7 @@ extension Partition {
                 state.laneWaiters.append { body(true) }
                 return false
             }
+            assert(state.laneWaiters.isEmpty, "nobody waits for a lane that is free")
             state.isWriting = true
             return true
         }
@@ -151,6 +152,7 @@ extension Partition {
     /// Releases the lane, or passes it to the next user. Any thread may call.
     func releaseLane(on loop: any EventLoop) {
         let hasMore = state.withLock { state in
+            assert(state.isWriting, "only the user of the lane releases it")
             state.isWriting = state.hasMore
             return state.isWriting
         }

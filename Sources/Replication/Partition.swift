@@ -45,7 +45,7 @@ package final class Partition: Sendable {
         var queue: [AppendRequest] = []
         /// The lane is taken, by appends or by another user.
         var isWriting = false
-        /// Other users of the lane, such as truncations, in order. They come before the queue.
+        /// Other users of the lane, such as truncations, in order. They come before the queue. Empty unless `isWriting`.
         var laneWaiters: [@Sendable () -> Void] = []
         /// Appended requests that wait for their records to be committed, in the order of their offsets.
         var unacknowledged: [Unacknowledged] = []
@@ -71,6 +71,7 @@ package final class Partition: Sendable {
         /// Parks an appended request until its records are committed, or synced.
         mutating func park(_ request: AppendRequest, _ result: AppendResult, end: Offset) {
             if request.acks == -1 {
+                assert(unacknowledged.last?.committedAt ?? end <= end, "requests wait in the order of their offsets")
                 unacknowledged.append(
                     Unacknowledged(committedAt: end, result: result, completion: request.completion))
             } else {

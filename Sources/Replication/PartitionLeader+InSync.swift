@@ -100,6 +100,7 @@ extension PartitionLeader {
     }
 
     private mutating func propose(_ members: [NodeId], _ eligible: [NodeId: Int64]) -> InSyncProposal {
+        precondition(pending == nil, "one proposal is in flight at a time")
         for id in members where !isInMaximalInSyncSet(id) { proposed.append(id) }
         for index in followers.indices where isInMaximalInSyncSet(followers[index].id) { followers[index].isJoining = false }
         let proposal = InSyncProposal(

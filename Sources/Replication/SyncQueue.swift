@@ -56,6 +56,7 @@ package final class SyncQueue: Sendable {
 
     private func round() {
         let group = state.withLock { state in
+            assert(state.isRunning && !state.due.isEmpty, "one round of syncs runs at a time")
             let due = state.due
             state.due = []
             return due

@@ -211,6 +211,7 @@ final class LocalShareGroup {
         var remaining = acknowledgements.count
         for (index, wanted) in acknowledgements.enumerated() {
             acknowledge(wanted, holders, client) { result in
+                assert(results[index] == nil, "an acknowledgement has one result")
                 results[index] = result
                 remaining -= 1
                 guard remaining == 0 else { return }

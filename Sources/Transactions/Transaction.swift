@@ -145,6 +145,7 @@ package struct Transaction: Hashable, Sendable {
 
     /// Returns the state when all partitions have their markers.
     func ended(_ time: Timestamp) -> Transaction {
+        precondition(state.isEnding, "only a transaction with a decision is completed")
         var next = changed(to: state == .prepareCommit ? .completeCommit : .completeAbort, time)
         next.partitions = []
         if clientVersion >= 2, nextProducerId >= 0 { (next.producerId, next.epoch) = (nextProducerId, 0) }

@@ -88,6 +88,7 @@ package struct TransactionCoordinator: CoordinatorCore {
         let former = transaction.map { transactions.updateValue($0, forKey: id) } ?? transactions.removeValue(forKey: id)
         if let former { counts[former.state, default: 0] -= 1 }
         if let transaction { counts[transaction.state, default: 0] += 1 }
+        assert(counts.values.reduce(0, +) == transactions.count, "each transactional id is counted in one state")
     }
 
     /// Changes a transactional id, and adds the record of that.

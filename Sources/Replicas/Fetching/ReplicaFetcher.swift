@@ -50,10 +50,11 @@ final class ReplicaFetcher {
     /// This fetcher closes its channel to end a fetch.
     private var isInterrupting = false
     /// The session with the leader, and the position of each partition that the leader knows.
+    /// `(sessionId == 0) == (sessionEpoch == FetchSessionEpoch.initial)`.
     private var sessionId: Int32 = 0
     private var sessionEpoch: Int32 = 0
     private var sentPositions: [TopicIdPartition: FollowerPosition] = [:]
-    /// Appends of the last response that are not done yet.
+    /// Appends of the last response that are not done yet. `appending >= 0`, and it is 0 when a fetch leaves.
     private var appending = 0
     /// A log start offset has changed, and the checkpoint does not have it yet.
     var hasUnrecordedStarts = false
@@ -209,6 +210,7 @@ final class ReplicaFetcher {
     }
 
     private func finishRound() {
+        assert(isRoundInProgress, "a round of fetches ends once")
         isRoundInProgress = false
         startRound()
     }
@@ -219,6 +221,8 @@ final class ReplicaFetcher {
     private func fetch(
         _ wanted: [(id: TopicIdPartition, position: FollowerPosition)], on channel: Channel, until end: Instant
     ) {
+        assert(!isAwaitingResponse && appending == 0, "a fetch leaves only when the records of the last one are appended")
+        assert((sessionId == 0) == (sessionEpoch == FetchSessionEpoch.initial), "only a fetch without a session opens one")
         let positions = Dictionary(uniqueKeysWithValues: wanted.map { ($0.id, $0.position) })
         var request = request(wanted, positions)
         if copies != nil { request.maxBytes = min(request.maxBytes, CopyThrottle.pieceBytes(rate: copyRate)) }
@@ -318,6 +322,7 @@ final class ReplicaFetcher {
 
     /// Counts the end of an append. After the last one the next round begins.
     func finishAppend() {
+        assert(appending > 0, "an append ends once")
         appending -= 1
         guard appending == 0, !isClosed else { return }
         // The next fetch tells the leader at once which records this node has.

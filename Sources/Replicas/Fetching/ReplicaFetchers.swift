@@ -85,6 +85,7 @@ package final class ReplicaFetchers {
 
     private func fetcher(_ key: Key) -> ReplicaFetcher {
         if let known = fetchers[key] { return known }
+        precondition(key.leader != .none && key.leader != service.node.nodeId, "a replica fetches from another broker")
         let fetcher = ReplicaFetcher(from: key.leader, loop: loop, service: service, isForBalance: key.isForBalance)
         fetchers[key] = fetcher
         return fetcher

@@ -178,6 +178,7 @@ private final class ShareStateSender<Request: ShareStateRequest> {
     }
 
     private func begin(_ pending: Pending) {
+        assert(queues[pending.key]?.first === pending, "only the first call for a partition is in flight")
         leaving.append(pending)
         guard leaving.count == 1 else { return }
         context.loop.runNext { [weak self] in self?.sendLeaving() }

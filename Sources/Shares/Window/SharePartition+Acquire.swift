@@ -104,6 +104,9 @@ extension SharePartition {
     ) {
         let (settings, lockEnd) = (settings, moment.now + settings.lockDuration)
         runs.change(ranges, { $0.first...$0.last }) { condition, range in
+            assert(
+                condition.state == .available || (condition.state == .acquired && condition.holder == holder),
+                "a member gets no record that is done, or that another one has")
             let (excusedCount, expiry) = (condition.excusedCount, condition.expiry)
             condition = ShareCondition()
             condition.state = .acquired
