@@ -2,7 +2,6 @@
 //
 // Owner: the loop of the group.
 
-import Access
 package import Basics
 import ClusterImage
 import Configuration
@@ -50,27 +49,6 @@ final class LocalShareGroup {
 
     // MARK: Partitions
 
-    /// What a member can do with a partition.
-    enum Access {
-        case leader(SharePartitionLeader)
-        case refused(ErrorCode)
-    }
-
-    /// Returns the leader of the partition, which may still read the state.
-    func access(to key: TopicIdPartition, for client: ShareClient) -> Access {
-        guard let topic = context.view.topic(key.topicId) else { return .refused(.unknownTopicId) }
-        guard isAllowed(topic.name, client) else { return .refused(.topicAuthorizationFailed) }
-        do throws(PartitionError) {
-            let replica = try context.replica(key.partition, of: topic)
-            guard let epoch = replica.leaderEpoch else { return .refused(.notLeaderOrFollower) }
-            let partition = leader(of: replica, in: epoch)
-            partition.wasAsked = true
-            return .leader(partition)
-        } catch {
-            return .refused(error.code)
-        }
-    }
-
     /// Returns the window of a partition that this node leads in `epoch`; a new one begins to read its state.
     func leader(of replica: Partition, in epoch: LeaderEpoch) -> SharePartitionLeader {
         let key = TopicIdPartition(replica.topicId, replica.id.partition)
@@ -79,10 +57,6 @@ final class LocalShareGroup {
         if let former = partitions.updateValue(made, forKey: key) { former.close() } else { localGroups.count(id, key.topicId, 1) }
         made.load()
         return made
-    }
-
-    private func isAllowed(_ topic: String, _ client: ShareClient) -> Bool {
-        client.subject?.may(.read, Resource(.topic, topic), by: context.view.image.accessRules) ?? true
     }
 
     /// Records that the member has, of all partitions here.
@@ -225,7 +199,7 @@ final class LocalShareGroup {
     ) {
         guard let acknowledgements = wanted.list else { return completion(ShareResult(.invalidRequest)) }
         guard let topic = context.view.topic(wanted.key.topicId) else { return completion(ShareResult(.unknownTopicId)) }
-        guard isAllowed(topic.name, client) else { return completion(ShareResult(.topicAuthorizationFailed)) }
+        guard client.mayRead(topic.name, in: context.view) else { return completion(ShareResult(.topicAuthorizationFailed)) }
         // After this error, a client looks for the present leader.
         guard let partition = partitions[wanted.key] else { return completion(ShareResult(.unknownTopicOrPartition)) }
         partition.acknowledge(acknowledgements, by: holders, completion)

@@ -29,6 +29,10 @@ package struct ShareClient: Sendable {
     package init(groupId: String, memberId: String, connection: UInt64, subject: AccessSubject?) {
         (self.groupId, self.memberId, self.connection, self.subject) = (groupId, memberId, connection, subject)
     }
+
+    func mayRead(_ topic: String, in view: ClusterView) -> Bool {
+        subject?.may(.read, Resource(.topic, topic), by: view.image.accessRules) ?? true
+    }
 }
 
 /// What the share groups of all loops of a node have in common.

@@ -9,6 +9,7 @@ import Configuration
 import Environment
 import Metadata
 import Monitoring
+import Operations
 import Replicas
 import Replication
 package import WireProtocol
@@ -91,15 +92,7 @@ final class ShareFetchOperation {
         }
         // The member has opened another session.
         guard group.sessions[client.memberId]?.holder == session.holder else { return finishReading() }
-        var partitions: [SharePartitionLeader] = []
-        for key in session.partitions where errors[key] == nil && deliveries[key] == nil {
-            switch group.access(to: key, for: client) {
-            case .refused(let code):
-                errors[key] = code
-                group.partitions[key]?.takers.remove(session.holder)
-            case .leader(let partition): partitions.append(partition)
-            }
-        }
+        let partitions = session.partitions.compactMap { errors[$0] == nil && deliveries[$0] == nil ? leader(of: $0) : nil }
         guard isDue || !errors.isEmpty || !deliveries.isEmpty || hasEnough(partitions) else { return park(partitions) }
         var isWaiting: [SharePartitionLeader] = []
         var budget = budget
@@ -114,6 +107,27 @@ final class ShareFetchOperation {
             }
         }
         if isDue || !deliveries.isEmpty || !errors.isEmpty { finishReading() } else { park(isWaiting) }
+    }
+
+    /// Returns the leader of a partition, which may still read the state. If the member gets nothing of it here, `errors` says why.
+    private func leader(of key: TopicIdPartition) -> SharePartitionLeader? {
+        func refuse(_ code: ErrorCode) -> SharePartitionLeader? {
+            errors[key] = code
+            group.partitions[key]?.takers.remove(session.holder)
+            return nil
+        }
+        let context = group.context
+        guard let topic = context.view.topic(key.topicId) else { return refuse(.unknownTopicId) }
+        guard client.mayRead(topic.name, in: context.view) else { return refuse(.topicAuthorizationFailed) }
+        do throws(PartitionError) {
+            let replica = try context.replica(key.partition, of: topic)
+            guard let epoch = replica.leaderEpoch else { return refuse(.notLeaderOrFollower) }
+            let partition = group.leader(of: replica, in: epoch)
+            partition.wasAsked = true
+            return partition
+        } catch {
+            return refuse(error.code)
+        }
     }
 
     private var isDue: Bool { group.loop.now >= deadline }
