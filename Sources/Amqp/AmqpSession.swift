@@ -1,6 +1,6 @@
 // AMQP 0-9-1 on a connection: frames, the handshake and heartbeats. Whole commands go to `AmqpHost`, which says what to send.
 //
-// The connection reads nothing while 512 KiB of its commands are not handled, or while the host has no memory for its messages.
+// The connection reads nothing while too many of its commands are not handled, or while the host has no memory for its messages.
 //
 // Owner: the loop of its connection.
 
@@ -16,7 +16,8 @@ final class AmqpSession: Session {
     private static let handshakeTimeout = Duration.seconds(10)
     /// Time for the client to agree that the connection is closed, and to read what is left.
     private static let closeTimeout = Duration.seconds(3)
-    private static let unhandledMax = 512 << 10
+    /// Bytes of commands that are not handled; fewer while they would only wait behind a whole batch.
+    private static let unhandledMax = (usual: 1 << 20, behindBatch: 384 << 10)
     /// The host learns of sent bytes in steps of this size.
     private static let sentStep = 64 << 10
 
@@ -45,6 +46,7 @@ final class AmqpSession: Session {
     /// Bytes from the host that it has not been told are sent.
     private var unreportedCount = 0
     private var isBlocked = false
+    private var isBehindBatch = false
     /// For the end of the handshake, the next heartbeat, or the end of the connection.
     private var timer: TimerToken?
     private var hasSent = false
@@ -200,14 +202,15 @@ final class AmqpSession: Session {
 
     func resume() {
         connection.admitPartial()
-        connection.adjustReading(canTakeMore: unhandledCount < AmqpSession.unhandledMax && !isBlocked, isIdle: unhandledCount == 0)
+        let limit = isBehindBatch ? AmqpSession.unhandledMax.behindBatch : AmqpSession.unhandledMax.usual
+        connection.adjustReading(canTakeMore: unhandledCount < limit && !isBlocked, isIdle: unhandledCount == 0)
     }
 
     // MARK: Sending
 
     private func take(_ output: ClientOutput) {
         guard case .open = state else { return }
-        (unhandledCount, isBlocked) = (unhandledCount - output.handledCount, output.isBlocked)
+        (unhandledCount, isBlocked, isBehindBatch) = (unhandledCount - output.handledCount, output.isBlocked, output.isBehindBatch)
         connection.owner.release(output.handledCount)
         unreportedCount += output.pieces.reduce(0) { $0 + $1.count }
         send(output.pieces)

@@ -129,6 +129,9 @@ def turn(side, count, rate):
     port, names = free_port(), [f"q{number}" for number in range(count)]
     # The disk has finished with the folder of the last turn.
     os.sync()
+    # Read from the disk, as after a boot. Straight from the linker the program lies in larger pieces, which the kernel maps whole.
+    with open(BINARY, "rb") as program:
+        os.posix_fadvise(program.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
     with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as folder:
         process = start(side, folder, port)
         try:

@@ -75,7 +75,7 @@ extension AmqpChannel {
             return true
         }
         let (tag, byteCount) = (mode == .confirming ? confirms.add() : nil, command.byteCount)
-        client.beginPublish(byteCount)
+        client.beginPublish(byteCount, to: routed.route.queues.first?.id)
         let mayWait = pace.admits(at: host.loop.now, isEarly: openCount > 0, lastWait: host.linger.lastWait)
         enqueue(routed, mayWait: mayWait && !routed.isAwaited) { [self] fate in
             client.finishPublish(byteCount)

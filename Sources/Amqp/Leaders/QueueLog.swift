@@ -122,7 +122,8 @@ final class QueueLog {
         let size = min(max(share, QueueLog.readSizes.lowerBound), QueueLog.readSizes.upperBound)
         if let chunk = try? Chunk(log, range, bytesMax: size, .memoryOnly) { return keep(chunk) }
         isReading = true
-        host.context.runOnPool({ Result { try Chunk(log, range, bytesMax: QueueLog.readSizes.upperBound, .mayBlock) } }, then: finishReading)
+        host.context.runOnPool(
+            { Result { try Chunk(log, range, bytesMax: QueueLog.readSizes.upperBound, .mayBlock) } }, then: finishReading)
         return nil
     }
 
