@@ -2,6 +2,7 @@
 // that forget, all by one seed, and an oracle that holds what must be true: one leader in an epoch (I3), what was committed
 // stays and is the same everywhere (I1), logs that agree on an entry agree on all before it (I2), and a high watermark never
 // falls (I4). Who is cut off from all others raises no epoch (KIP-996), and does not lead for long (KIP-595).
+// A fetch claims no entry that a loss of power would take: the leader commits by these claims (KIP-595).
 
 package import Basics
 import Raft
@@ -206,7 +207,9 @@ package struct QuorumWorld {
             replicas[index].works.append(effect)
             guard replicas[index].works.count == 1 else { return }
             after(within(faults.syncMax), .worked(index, incarnation: incarnation))
-        case .send(let request, let destination, let id): send(request, destination, id, index)
+        case .send(let request, let destination, let id):
+            checkClaim(request, index)
+            send(request, destination, id, index)
         case .respond(let response, let token): reply(response, [], nil, token)
         case .serve(var response, let from, let token):
             // Seldom all of it: who has what former leaders left does not have this leader's own yet.
@@ -305,6 +308,12 @@ package struct QuorumWorld {
             violate("\(replicas[index].key.id) raised its epoch to \(quorum.epoch), and nobody heard it")
         }
         if quorum.isLeader, now - since > .seconds(8) { violate("\(replicas[index].key.id) leads, and nobody hears it") }
+    }
+
+    private mutating func checkClaim(_ request: QuorumRequest, _ index: Int) {
+        let durable = replicas[index].base + Int64(replicas[index].syncedCount)
+        guard case .fetch(let fetch) = request, fetch.offset > durable else { return }
+        violate("\(replicas[index].key.id) fetches from \(fetch.offset), and its log is durable below \(durable)")
     }
 
     private mutating func noteAlone() {
