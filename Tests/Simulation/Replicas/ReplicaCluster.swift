@@ -30,6 +30,8 @@ final class ReplicaCluster: @unchecked Sendable {
     private var registeredLife: [NodeId: String] = [:]
     /// Leaders that were ever elected, by epoch.
     private var leaders: [LeaderEpoch: NodeId] = [:]
+    /// The states that the partition has had, by partition epoch.
+    private var states: [Int32: PartitionImage] = [:]
     private(set) var violations: [String] = []
 
     init(_ world: World, replicas: Int, settings: [String: String], hasEligible: Bool) throws {
@@ -88,6 +90,9 @@ final class ReplicaCluster: @unchecked Sendable {
             }
             leaders[partition.leaderEpoch] = partition.leader
         }
+        if let known = states.updateValue(partition, forKey: partition.partitionEpoch), known != partition {
+            violations.append("two states in one partition epoch: \(known) and \(partition)")
+        }
         if !Set(partition.inSync).isDisjoint(with: partition.eligibleLeaders) {
             violations.append("in sync and eligible at once: \(partition)")
         }
@@ -133,9 +138,22 @@ final class ReplicaCluster: @unchecked Sendable {
     }
 
     func alter(_ request: AlterPartitionRequest) -> AlterPartitionResponse {
+        let before = partition?.inSync ?? []
         let decision = controller.alterPartition(request)
         commit(decision.records)
+        for id in partition?.inSync ?? [] where !before.contains(id) {
+            guard let broker = controller.image.brokers[id], broker.isFenced || broker.isShuttingDown else { continue }
+            violations.append("node \(id) joins the in-sync set while it \(broker.isFenced ? "is fenced" : "shuts down")")
+        }
         return decision.reply
+    }
+
+    /// Changes `min.insync.replicas` in the metadata. The nodes do not apply it.
+    func setMinimum(_ count: Int) {
+        let change = ConfigurationChange(key: "min.insync.replicas", operation: .set, value: "\(count)")
+        let topic = ResourceChange(
+            type: ConfigurationResource.Kind.topic.rawValue, name: "t", changes: [change], replacesAll: false)
+        commit(controller.alterConfigurations([topic], validateOnly: false).records)
     }
 
     func reassign(to replicas: [NodeId]?) {

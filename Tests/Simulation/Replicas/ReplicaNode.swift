@@ -238,6 +238,9 @@ final class ReplicaNode: @unchecked Sendable {
         guard !isFetching, let replica = partition, let follower = replica.follower,
             let position = replica.position(in: follower.epoch), let leader = peers[follower.leader]
         else { return }
+        if syncPolicy.isStrict, position.offset > replica.log.recoveryPoint {
+            violations.append("node \(id) fetches from \(position.offset), and has synced below \(replica.log.recoveryPoint)")
+        }
         isFetching = true
         let life = life
         var isOver = false

@@ -5,6 +5,8 @@
 // anybody saw below a high watermark is the same for all and for ever; nobody cuts below its own high watermark.
 // Two kinds: `durability=fsync`, where any crashes at any time lose nothing, and the page cache with two in-sync replicas,
 // where one loss of power at a time does not, since who may have lost something has to leave the in-sync set first (KIP-966).
+// With `durability=fsync` a follower claims only synced records. A partition epoch names one state, and no broker joins the
+// in-sync set while it is fenced or shuts down (KIP-841).
 
 import Basics
 import Bytes
@@ -84,6 +86,7 @@ private final class ReplicaHistory: @unchecked Sendable {
         isProducing = false
         if recovers, !world.run(seconds: 20, until: { isTogether }) { violations.append("replicas stay apart: \(state)") }
         checkEnd()
+        lowerMinimum()
         violations += cluster.violations + nodes.flatMap(\.violations)
         return ReplicaWorld.outcome(world, violations)
     }
@@ -259,6 +262,12 @@ private final class ReplicaHistory: @unchecked Sendable {
         let logs = nodes.compactMap { $0.partition?.log.endOffset }
         let marks = nodes.compactMap { $0.partition?.highWatermark }
         return Set(logs).count == 1 && Set(marks + logs).count == 1
+    }
+
+    /// Two nodes stop, which may leave too few in sync. The operator lowers the minimum, so that the last one takes records.
+    private func lowerMinimum() {
+        for node in nodes.dropFirst() { node.stop() }
+        cluster.setMinimum(1)
     }
 
     /// All logs are the same, and hold what was acknowledged and what was seen.
