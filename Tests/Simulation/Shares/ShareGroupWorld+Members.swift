@@ -40,6 +40,7 @@ extension ShareGroupWorld {
     /// Another coordinator reads the log, perhaps on another node.
     func replaceCoordinator() {
         node = number(in: 0...1)
+        loadCount += 1
         coordinator = PartitionCoordinator(GroupCoordinator(image: image, settings: GroupSettings()), batchBytesMax: 1 << 20)
         for plain in log {
             guard let key = plain.key, let record = try? GroupRecord(key: ByteSlice(key), value: plain.value.map { ByteSlice($0) })

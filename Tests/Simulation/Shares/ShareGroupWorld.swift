@@ -7,6 +7,7 @@
 // 3. Only a reset from outside takes back where a partition is, and only once.
 // 4. Partitions that are added to a known topic begin with their first record.
 // 5. When the faults end, every partition has a member, and the group comes to rest.
+// 6. While a coordinator carries out a reset, it lets no member begin these partitions elsewhere.
 
 import Basics
 import ClusterImage
@@ -39,6 +40,8 @@ package final class ShareGroupWorld {
     var coordinator: PartitionCoordinator<GroupCoordinator>
     /// The node of the coordinator. Nobody else hears of what its calls have led to.
     var node = 0
+    /// How many coordinators have read the log.
+    var loadCount = 0
     /// What is committed in the log of the group.
     var log: [PlainRecord] = []
     var states = ShareStateCoordinator(ShareStateSettings())

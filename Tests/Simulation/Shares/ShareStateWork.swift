@@ -17,6 +17,8 @@ struct ShareStateWork {
     /// Whether the group is deleted, too, when its states are.
     var endsGroup = false
     var node: Int
+    /// The `loadCount` of the coordinator that has begun an initialization.
+    var loadCount = 0
     var since: Instant
     let starts: [(key: SharePartitionKey, start: Int64?)]
     var remaining: [(key: SharePartitionKey, start: Int64?)]
@@ -38,7 +40,7 @@ extension ShareGroupWorld {
         record("\(starts.count) states begin in epoch \(initialization.epoch)\(isReset ? ", by an operator" : "")")
         known.formUnion(starts.map(\.key.topicId))
         var work = ShareStateWork(starts, node: node, since: now)
-        (work.initialization, work.isReset) = (initialization, isReset)
+        (work.initialization, work.isReset, work.loadCount) = (initialization, isReset, loadCount)
         works.append(work)
     }
 
@@ -72,6 +74,10 @@ extension ShareGroupWorld {
         record("\(next.key) begins at \(next.start ?? -1) in epoch \(initialization.epoch)")
         if placed.remove(next.key) != nil, !work.isReset || !isFirst {
             violate("\(next.key) was at \(before?.startOffset ?? -1), and begins anew")
+        }
+        let resets = works.filter { $0.isReset && $0.loadCount == work.loadCount }
+        if !work.isReset, resets.contains(where: { $0.codes[next.key] == ErrorCode.none }) {
+            violate("\(next.key) was just reset to \(before?.startOffset ?? -1), and begins anew for a member")
         }
         if !work.isReset, next.start == nil, added.contains(next.key) {
             violate("\(next.key) was added, and begins as a new topic")
