@@ -5,6 +5,7 @@
 // D3   a record that was acknowledged is there
 // D4   a process that is started anew at once serves soon, though its predecessor may count as alive
 // D5   a leader gives no records to a reader that knows it in another epoch (KIP-320)
+// D6   a consumer does not stay with a former leader, which may fall behind as a follower (KIP-320)
 
 import Basics
 import Broker
@@ -35,6 +36,7 @@ package final class DeathWorld {
     /// When the last acknowledged record of each partition was sent.
     private var written: [Int32: Int64] = [:]
     private var acknowledged: [Int32: Int64] = [:]
+    private var isWriting = true
 
     private init(seed: UInt64) {
         world = World(seed: seed)
@@ -94,6 +96,8 @@ package final class DeathWorld {
         guard writesEverywhere(within: 30) else { return oracle.violate("no records are taken any more") }
         compare()
         readInOtherEpochs()
+        isWriting = false
+        readWhileTheLeaderChanges()
     }
 
     // MARK: Records
@@ -118,7 +122,7 @@ package final class DeathWorld {
                     oracle.violate("D3 partition \(partition) acknowledges \(offset) after \(last)")
                 }
             }
-            writer.inside(after: 10_000_000) { self.write(to: partition) }
+            if isWriting { writer.inside(after: 10_000_000) { self.write(to: partition) } }
         }
     }
 
@@ -213,6 +217,32 @@ package final class DeathWorld {
                     oracle.violate("D5 partition \(partition) has the epoch \(epoch), and serves a reader of \(known)")
                 }
             }
+        }
+    }
+
+    /// The operator lets another replica lead. No connection breaks, so only the epoch in its fetches tells the consumer.
+    private func readWhileTheLeaderChanges() {
+        let id = TopicPartition(DeathWorld.topic, 0)
+        let reader = ClusterClientProcess("c", world, internet, oracle, writer.client.settings.bootstrap)
+        var settings = ConsumerSettings()
+        settings.fetchWait = .milliseconds(100)
+        let consumer = Consumer(reader.client, settings)
+        var isReading = false
+        consumer.onEvent = { _ in isReading = true }
+        reader.inside { consumer.assign(id, from: Offset(self.acknowledged[id.partition] ?? 0)) }
+        guard world.run(seconds: 10, until: { isReading }) else { return oracle.violate("D6 a consumer gets no records") }
+        guard let former = leader(of: id.partition), let known = reader.client.metadata.leader(of: id),
+            let next = former.leader?.inSync.first(where: { $0 != known })
+        else { return }
+        let replicas = [next] + (1...3).map { NodeId($0) }.filter { $0 != next }
+        writer.inside { [writer] in
+            let admin = Admin(writer.client, timeout: .seconds(5))
+            admin.reassign([(id, replicas)]) { _ in admin.electLeaders(.preferred, [id]) { _ in } }
+        }
+        guard world.run(seconds: 5, until: { former.follower?.leader == next }) else { return }
+        world.addTrace("\(next) leads \(id) instead of \(known)")
+        if !world.run(seconds: 2, until: { reader.client.metadata.leader(of: id) == next }) {
+            oracle.violate("D6 a consumer stays with \(known), and \(next) leads \(id)")
         }
     }
 }
