@@ -81,6 +81,7 @@ package final class GroupWorld {
             guard oracle.violations.isEmpty else { return }
         }
         finish()
+        if oracle.violations.isEmpty { convertWhileRevoking() }
     }
 
     /// Runs for a while, restarts what is to be restarted, and stops at the first violation.
@@ -227,6 +228,27 @@ package final class GroupWorld {
             oracle.violate("does not settle: \(problem ?? "members take turns")")
         }
         world.addTrace("end")
+    }
+
+    /// A settled group of cooperative members gets another one, so that some must revoke partitions. They stand still before they
+    /// hear of it, and a member of the consumer protocol joins: nobody may get these partitions yet.
+    private func convertWhileRevoking() {
+        let isCooperative = { (seat: MemberSlot) in
+            seat.settings.groupProtocol == .classic && seat.settings.assignors == [.cooperativeSticky]
+        }
+        guard let group = groups.first(where: { $0.seats.count < partitions && $0.seats.allSatisfy(isCooperative) }) else { return }
+        func join(_ groupProtocol: GroupProtocol) {
+            var settings = group.seats[0].settings
+            (settings.name, settings.groupProtocol, settings.instanceId) = ("\(group.id).\(groupProtocol)", groupProtocol, nil)
+            GroupMember(world, internet, oracle, settings, number: 1).start()
+        }
+        var isAssigned = false
+        oracle.onGeneration = { if $0 == group.id { isAssigned = true } }
+        join(.classic)
+        guard world.run(seconds: 10, until: { isAssigned }) else { return }
+        for seat in group.seats { seat.present?.stall(nanoseconds: 3_000_000_000) }
+        join(.consumer)
+        pause(seconds: 4)
     }
 
     private func unsettled() -> String? {
