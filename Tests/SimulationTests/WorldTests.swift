@@ -67,6 +67,10 @@ import Testing
         }
     }
 
+    @Test func `an open transaction holds readers and its group back until it ends, and no longer`() {
+        for seed in UInt64(1)...10 { Self.expectKept("open-transaction", seed, OpenTransaction.run) }
+    }
+
     @Test func `a hundred worlds replace a dead process within a second, and no other one before its session ends`() {
         for seed in UInt64(1)...100 { Self.expectKept("deaths", seed, DeathWorld.run) }
     }

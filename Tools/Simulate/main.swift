@@ -14,6 +14,7 @@ let worldKinds: [(name: String, run: (UInt64) -> ProduceAndFetch.SimulationOutco
     ("shares", ShareWorld.run), ("share-states", ShareStates.run), ("share-groups", ShareGroupWorld.run),
     ("share-outage", ShareOutage.run), ("deaths", DeathWorld.run), ("queues", QueueWorld.run), ("amqp", AmqpWorld.run),
     ("delays", DelayWorld.run), ("bucket", BucketWorld.run), ("streams", StreamsWorld.run), ("balance", BalanceWorld.run),
+    ("open-transaction", OpenTransaction.run),
 ]
 var seeds: UInt64 = 100
 var from: UInt64 = 1
