@@ -105,8 +105,10 @@ func debianLibraries(_ names: [String]) -> [LinkerSetting] {
 
 /// For the protocol generator and the code of tests, which take longer to optimize than to run. Only the Makefile asks for it, since a
 /// package with unsafe flags cannot be a dependency.
-let unoptimized: [SwiftSetting] =
-    Context.environment["UNOPTIMIZED_TOOLS"] == nil ? settings : settings + [.unsafeFlags(["-Onone"])]
+let buildsToolsFast = Context.environment["UNOPTIMIZED_TOOLS"] != nil
+let unoptimized: [SwiftSetting] = buildsToolsFast ? settings + [.unsafeFlags(["-Onone"])] : settings
+/// Tests also go without debug information: an expectation names its own line.
+let ofTests: [SwiftSetting] = buildsToolsFast ? unoptimized + [.unsafeFlags(["-Xfrontend", "-gnone"])] : settings
 
 // The targets are made by functions with plain types, in several lists: one long literal takes the compiler a quarter of a minute.
 
@@ -144,7 +146,7 @@ func support(_ name: String, _ imports: [String], path: String, exclude: [String
 
 /// `program`: the tests start it.
 func tests(_ name: String, _ imports: [String], program: String? = nil, exclude: [String] = []) -> Target {
-    let target = Target.testTarget(name: name, dependencies: dependencies(imports), exclude: exclude, swiftSettings: unoptimized)
+    let target = Target.testTarget(name: name, dependencies: dependencies(imports), exclude: exclude, swiftSettings: ofTests)
     if let program { target.dependencies.append(.target(name: program)) }
     return target
 }

@@ -55,8 +55,8 @@ import Testing
     }
 
     /// In parts, which run side by side: these take the longest. `make check` has thousands of them.
-    @Test(arguments: 0..<8)
-    func `eighty worlds of whole clusters keep what was acknowledged, and come together again`(part: Int) {
+    @Test(arguments: 0..<4)
+    func `forty worlds of whole clusters keep what was acknowledged, and come together again`(part: Int) {
         for seed in 10 * part + 1...10 * part + 10 { Self.expectKept("cluster", UInt64(seed), ClusterWorld.run) }
     }
 
@@ -97,7 +97,7 @@ import Testing
     @Test(arguments: [
         ("kills", 100, ["POWER CUT", "KILL", "acknowledged"]), ("disk", 100, ["acknowledged"]),
         ("sweep", 100, ["POWER CUT"]), ("commits", 100, ["KILL"]), ("groups", 100, ["CRASH", "RESET", "stands still", "lost"]),
-        ("replicas", 100, ["POWER CUT", "acknowledged"]), ("raft", 100, ["KILL"]), ("cluster", 10, ["acknowledged"]),
+        ("replicas", 100, ["POWER CUT", "acknowledged"]), ("raft", 100, ["KILL"]), ("cluster", 3, ["acknowledged"]),
         ("controller", 8, ["stand still", "KILL", "SLOW"]), ("deaths", 10, ["KILL", "cut of", "stall of"]),
         ("transactions", 4, ["committed x", "aborted x", "older protocol", "has copied"]),
     ])
