@@ -14,9 +14,10 @@ import Replication
 
 final class QueueLog {
     /// Chunks that a log keeps for further reads, and the bytes of those of all logs.
-    private static let chunksMax = 3
+    private static let chunksMax = (ofQueue: 3, ofStream: 4)
     private static let cachedMax = 32 << 20
-    /// The bytes of one read. Those from memory cost little each, so that all logs in use share `readsTogether` for them.
+    /// The bytes of one read. Those from memory cost little each, so that all queues in use share `readsTogether` for them. The readers of
+    /// a stream would push each other's chunks out sooner.
     private static let readSizes = (16 << 10)...(128 << 10)
     private static let readsTogether = 1 << 20
 
@@ -37,6 +38,7 @@ final class QueueLog {
         (self.queue, self.replica, self.epoch, self.host) = (queue, replica, epoch, host)
     }
 
+    private var isStream: Bool { queue.settings.kind == .stream }
     var start: Int64 { replica.log.startOffset.rawValue }
     /// Records of open transactions wait.
     var end: Int64 { replica.lastStableOffset.rawValue }
@@ -97,7 +99,7 @@ final class QueueLog {
     func message(at offset: Int64) -> Lookup {
         guard offset >= start else { return .none }
         // The consumers of a queue seldom come back to what they have passed.
-        if offset == lastAsked + 1, queue.settings.kind != .stream,
+        if offset == lastAsked + 1, !isStream,
             let index = chunks.firstIndex(where: { $0.range.upperBound == offset })
         {
             host.leaders.cachedCount -= chunks.remove(at: index).byteCount
@@ -118,7 +120,7 @@ final class QueueLog {
         }
         guard !isReading else { return nil }
         let (log, range) = (replica.log, Offset(offset)..<Offset(max(end, offset + 1)))
-        let share = QueueLog.readsTogether / max(1, host.leaders.cachingCount)
+        let share = isStream ? .max : QueueLog.readsTogether / max(1, host.leaders.cachingCount)
         let size = min(max(share, QueueLog.readSizes.lowerBound), QueueLog.readSizes.upperBound)
         if let chunk = try? Chunk(log, range, bytesMax: size, .memoryOnly) { return keep(chunk) }
         isReading = true
@@ -146,7 +148,8 @@ final class QueueLog {
     }
 
     private func keep(_ chunk: Chunk) -> Chunk {
-        if chunks.count >= QueueLog.chunksMax { host.leaders.cachedCount -= chunks.removeFirst().byteCount }
+        let countMax = isStream ? QueueLog.chunksMax.ofStream : QueueLog.chunksMax.ofQueue
+        if chunks.count >= countMax { host.leaders.cachedCount -= chunks.removeFirst().byteCount }
         chunks.append(chunk)
         host.leaders.cachedCount += chunk.byteCount
         forgetLater()

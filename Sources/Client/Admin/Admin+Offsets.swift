@@ -132,11 +132,17 @@ extension Admin {
                     groups.append((node, [item]))
                 }
             }
-            let join = { (result: Result<[FoundOffset], ClientError>) in completion(result.map { found + $0 }) }
+            // A failure does not wait for leaders that may be silent.
+            var waiting = Optional(completion)
+            let join: ResultHandler<[FoundOffset]> = { result in waiting.take()?(result.map { found + $0 }) }
             gatherAll(groups, completion: join) { group, done in
                 send(group.node, group.items) { result in
-                    guard case .failure(.refused(.notLeaderOrFollower, _)) = result else { return done(result) }
-                    done(.success(group.items.map { FoundOffset($0.0, .none, code: .notLeaderOrFollower) }))
+                    switch result {
+                    case .success: done(result)
+                    case .failure(.refused(.notLeaderOrFollower, _)):
+                        done(.success(group.items.map { FoundOffset($0.0, .none, code: .notLeaderOrFollower) }))
+                    case .failure: join(result)
+                    }
                 }
             }
         }

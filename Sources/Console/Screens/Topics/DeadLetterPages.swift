@@ -61,13 +61,13 @@ enum DeadLetterPages {
 
     /// The oldest that wait, with their reasons. Values that only the topics of the records have are read as long as there is time.
     private static func list(_ topic: DeadLetterTopic, _ person: Person) throws -> Table {
-        let clock = SystemClock()
+        let (letters, clock) = (try topic.waitingLetters(atMost: shownMax, person), SystemClock())
         let end = clock.now + countingTime
         var table = Table(
             "Dead letters that wait, oldest first",
             [.text("Time (UTC)"), .text("Dead letter"), .text("Comes from"), .text("Value"), .text("Reason"), .text("")])
         var originals = OriginalReader(person)
-        table.rows = try topic.waitingLetters(atMost: shownMax, person).map { letter in
+        table.rows = letters.map { letter in
             let source = letter.source.map { RecordPage.link($0.partition, $0.offset) }
             let original = letter.hasContent || clock.now < end ? try? originals.original(of: letter) : nil
             let (address, offset) = (RecordPage.address(letter.partition, letter.record.offset), letter.record.offset.rawValue)
