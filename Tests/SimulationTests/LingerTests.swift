@@ -5,10 +5,10 @@ import Testing
 
 @Suite struct LingerTests {
     @Test func `a stream shares batches, waits no longer than it may, and outlives the leaders of its queues`() {
-        let (without, with) = (AmqpStream.run(lingerMs: 0), AmqpStream.run(lingerMs: 40))
-        let disturbed = AmqpStream.run(lingerMs: 40, hasDeath: true)
+        let (without, with) = (AmqpStream.run(perSecond: 10_000, lingerMs: 0), AmqpStream.run(perSecond: 10_000, lingerMs: 40))
+        let disturbed = AmqpStream.run(perSecond: 10_000, lingerMs: 40, hasDeath: true)
         for outcome in [without, with, disturbed] {
-            #expect(outcome.sentCount >= 5000 && outcome.confirmedCount == outcome.sentCount)
+            #expect(outcome.sentCount >= 10_000 && outcome.confirmedCount == outcome.sentCount)
             #expect(outcome.isInOrder)
         }
         #expect(with.batchCount * 3 < without.batchCount * 2, "\(with), \(without)")

@@ -1,4 +1,4 @@
-// One publisher of AMQP that sends 5,000 messages in a second to ten queues on three brokers: how many batches do they take, and how
+// One publisher of AMQP that sends messages for a second to fifty queues on three brokers: how many batches do they take, and how
 // long? The time is simulated, so that these numbers are the same on each machine.
 
 import Basics
@@ -21,16 +21,16 @@ package final class AmqpStream {
         package var isInOrder = true
     }
 
-    /// Nanoseconds between two publishes.
-    private static let gap: Int64 = 200_000
-
     private let cluster: QueueCluster
-    private let queues = (0..<10).map { "q\($0)" }
+    private let queues = (0..<50).map { "q\($0)" }
     private var sentAt: [Int: Int64] = [:]
+    /// Nanoseconds between two messages.
+    private let gap: Int64
     private var isSending = true
     private var outcome = Outcome()
 
-    private init(lingerMs: Int) {
+    private init(perSecond: Int64, lingerMs: Int) {
+        gap = 1_000_000_000 / perSecond
         cluster = QueueCluster(seed: 1) { node in
             [
                 ("martlet.amqp.listeners", "AMQP://\(node):5672"), ("martlet.amqp.guest.remote", "true"),
@@ -41,8 +41,8 @@ package final class AmqpStream {
     }
 
     /// `hasDeath`: another broker than the publisher's is killed in the middle.
-    package static func run(lingerMs: Int, hasDeath: Bool = false) -> Outcome {
-        let one = AmqpStream(lingerMs: lingerMs)
+    package static func run(perSecond: Int64, lingerMs: Int, hasDeath: Bool = false) -> Outcome {
+        let one = AmqpStream(perSecond: perSecond, lingerMs: lingerMs)
         let (cluster, world) = (one.cluster, one.cluster.world)
         guard cluster.start(), world.repeated({ cluster.image?.brokers.values.count { !$0.isFenced } == 3 }) else {
             return Outcome()
@@ -77,7 +77,7 @@ package final class AmqpStream {
         link.publish("\(outcome.sentCount)", to: "", key: queues[outcome.sentCount % queues.count])
         outcome.sentCount += 1
         sentAt[outcome.sentCount] = cluster.world.now
-        link.after(AmqpStream.gap) { self.publish(link) }
+        link.after(gap) { self.publish(link) }
     }
 
     private func readLog(_ index: Int) {
