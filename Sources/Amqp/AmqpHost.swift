@@ -268,8 +268,6 @@ final class AmqpHost {
         return made
     }
 
-    func hasWholeBatch(for queue: Uuid) -> Bool { handles[queue]?.hasWholeBatch ?? false }
-
     func markDue(_ handle: QueueHandle) {
         dueHandles.append(handle)
         wake()

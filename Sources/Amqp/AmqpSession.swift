@@ -16,8 +16,8 @@ final class AmqpSession: Session {
     private static let handshakeTimeout = Duration.seconds(10)
     /// Time for the client to agree that the connection is closed, and to read what is left.
     private static let closeTimeout = Duration.seconds(3)
-    /// Bytes of commands that are not handled; fewer while they would only wait behind a whole batch.
-    private static let unhandledMax = (usual: 1 << 20, behindBatch: 384 << 10)
+    /// Bytes of commands that are not handled. One queue needs a batch in flight and the next one; several ones need more to fill theirs.
+    private static let unhandledMax = (usual: 448 << 10, spread: 1 << 20)
     /// The host learns of sent bytes in steps of this size.
     private static let sentStep = 64 << 10
 
@@ -46,7 +46,7 @@ final class AmqpSession: Session {
     /// Bytes from the host that it has not been told are sent.
     private var unreportedCount = 0
     private var isBlocked = false
-    private var isBehindBatch = false
+    private var isSpread = false
     /// For the end of the handshake, the next heartbeat, or the end of the connection.
     private var timer: TimerToken?
     private var hasSent = false
@@ -202,7 +202,7 @@ final class AmqpSession: Session {
 
     func resume() {
         connection.admitPartial()
-        let limit = isBehindBatch ? AmqpSession.unhandledMax.behindBatch : AmqpSession.unhandledMax.usual
+        let limit = isSpread ? AmqpSession.unhandledMax.spread : AmqpSession.unhandledMax.usual
         connection.adjustReading(canTakeMore: unhandledCount < limit && !isBlocked, isIdle: unhandledCount == 0)
     }
 
@@ -210,7 +210,7 @@ final class AmqpSession: Session {
 
     private func take(_ output: ClientOutput) {
         guard case .open = state else { return }
-        (unhandledCount, isBlocked, isBehindBatch) = (unhandledCount - output.handledCount, output.isBlocked, output.isBehindBatch)
+        (unhandledCount, isBlocked, isSpread) = (unhandledCount - output.handledCount, output.isBlocked, output.isSpread)
         connection.owner.release(output.handledCount)
         unreportedCount += output.pieces.reduce(0) { $0 + $1.count }
         send(output.pieces)

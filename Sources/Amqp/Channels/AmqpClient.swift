@@ -54,8 +54,8 @@ struct ClientOutput: Sendable {
     /// Bytes of the commands that are done.
     var handledCount = 0
     var isBlocked = false
-    /// The queue of the last publish has a whole batch that waits.
-    var isBehindBatch = false
+    /// The publishes go to several queues in turn.
+    var isSpread = false
     var end: End?
 }
 
@@ -93,8 +93,8 @@ final class AmqpClient {
     private var parkedWeight = 0
     /// Bytes of its publishes that do not have their fates. After its end they count in the memory of the host.
     private var publishingCount = 0
-    /// A queue of the last publish.
-    private var lastTarget: Uuid?
+    /// A queue of each of the last two publishes.
+    private var targets: (last: Uuid?, before: Uuid?)
     /// The weight of deliveries for which each leader has got no credit back.
     private var owed: [NodeId: Int] = [:]
     /// What the rights of the user allow, as of a revision of them.
@@ -244,7 +244,10 @@ final class AmqpClient {
 
     private func countHandled(_ byteCount: Int) { change { $0.handledCount += byteCount } }
 
-    func beginPublish(_ byteCount: Int, to queue: Uuid?) { (publishingCount, lastTarget) = (publishingCount + byteCount, queue) }
+    func beginPublish(_ byteCount: Int, to queue: Uuid?) {
+        publishingCount += byteCount
+        targets = (queue, targets.last)
+    }
 
     func finishPublish(_ byteCount: Int) {
         publishingCount -= byteCount
@@ -364,7 +367,7 @@ final class AmqpClient {
         giveCredit(from: AmqpClient.creditStep)
         guard var due = output.take() else { return }
         (due.isBlocked, due.pieces) = (isBlocked, AmqpClient.joined(due.pieces))
-        due.isBehindBatch = lastTarget.map(host.hasWholeBatch) ?? false
+        due.isSpread = targets.last != targets.before
         hand(due)
     }
 

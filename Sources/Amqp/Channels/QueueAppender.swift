@@ -83,10 +83,6 @@ final class QueueAppender {
 
     private var host: AmqpHost { handle.host }
     var hasMessages: Bool { finishedCount < addedCount }
-    /// Whether a stream has filled the next batch, if its messages are like the last one.
-    var hasWholeBatch: Bool {
-        waiting.count > 1 && waiting.count * (waiting.last?.message.weight ?? 0) >= QueueAppender.batchWeight
-    }
 
     func add(_ message: Message, then: @escaping (Fate) -> Void) {
         if !hasMessages { lastProgress = host.loop.now }

@@ -67,8 +67,6 @@ final class QueueHandle {
 
     // MARK: For channels
 
-    var hasWholeBatch: Bool { appender.hasWholeBatch }
-
     func publish(_ message: Message, mayWait: Bool, then: @escaping (Fate) -> Void) {
         // A queue that is deleted meanwhile counts as done.
         guard !isGone else { return then(.stored) }

@@ -19,7 +19,7 @@ final class QueueLog {
     /// The bytes of one read. Those from memory cost little each, so that all queues in use share `readsTogether` for them. The readers of
     /// a stream would push each other's chunks out sooner.
     private static let readSizes = (16 << 10)...(128 << 10)
-    private static let readsTogether = 1 << 20
+    private static let readsTogether = 2 << 20
 
     let replica: Partition
     let epoch: LeaderEpoch
