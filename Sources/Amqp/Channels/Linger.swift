@@ -27,7 +27,7 @@ final class Linger {
     }
 
     /// A round is longer for each of its queues, since each needs a batch of its own.
-    private var end: Instant { start + min(timeMax, .microseconds(2000 + 250 * handles.count)) }
+    private var end: Instant { start + min(timeMax, .microseconds(2750 + 250 * handles.count)) }
     private var isFull: Bool { count >= 16 + 4 * handles.count || weight >= QueueAppender.batchWeight }
 
     /// `handle` has got a message that may wait.
