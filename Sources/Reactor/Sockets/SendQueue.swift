@@ -1,12 +1,14 @@
 // The queued data of a connection, in order. A plain value without system calls.
 //
-// Invariant: `unsentCount` is the size of all pieces without the first `headSent` bytes of the first. It keeps no memory and no
-// file for what was sent.
+// Invariant: `unsentCount` is the size of all pieces without the first `headSent` bytes of the first. An empty queue, and one after
+// `freeSent`, keeps no memory and no file for what was sent.
 
 import Bytes
 
 struct SendQueue {
     private var pieces: [Outgoing] = []
+    /// `0 <= freed <= head <= pieces.count`
+    private var freed = 0
     private var head = 0
     private var headSent = 0
     private(set) var unsentCount = 0
@@ -62,19 +64,23 @@ struct SendQueue {
         headSent += count
         while head < pieces.count, headSent >= pieces[head].count {
             headSent -= pieces[head].count
-            pieces[head] = .bytes(.empty)
             head += 1
         }
+    }
+
+    /// Frees the pieces that were sent, since the rest must wait. Not a part of `advance`: a change copies the list while its sender has it.
+    mutating func freeSent() {
+        for index in freed..<head { pieces[index] = .bytes(.empty) }
         if head >= 64, head * 2 > pieces.count {
             pieces.removeFirst(head)
             head = 0
         }
+        freed = head
     }
 
     mutating func removeAll() {
         pieces = []
-        head = 0
-        headSent = 0
+        (freed, head, headSent) = (0, 0, 0)
         unsentCount = 0
     }
 

@@ -250,11 +250,12 @@ package final class SocketTransport: Transport, EventSource {
     private func flush(gathers: Bool = true) {
         guard watch != nil, socket >= 0, !isFull else { return }
         guard !gathers || !owner.gathersSends else { return resumeLater() }
-        while !queue.isEmpty, !isFull, socket >= 0 {
-            guard share > 0 else { return resumeLater() }
-            sendOnce()
-        }
+        while !queue.isEmpty, !isFull, socket >= 0, share > 0 { sendOnce() }
         guard socket >= 0 else { return }
+        if !queue.isEmpty {
+            queue.freeSent()
+            guard isFull else { return resumeLater() }
+        }
         updateInterest()
         if isDraining, queue.isEmpty { end(.closedHere) }
     }
