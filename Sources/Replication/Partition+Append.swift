@@ -1,5 +1,5 @@
-// The append lane. An append has three steps: plan, write, publish. In the simulator other event loops run between them, as other threads do
-// in production.
+// The append lane, and the wait of appends for the high watermark. An append has three steps: plan, write, publish. In the simulator other
+// event loops run between them, as other threads do in production.
 
 package import Basics
 package import Environment
@@ -242,6 +242,55 @@ extension Partition {
         if let committed, committed < end { rejectTooFewInSync() }
         if waitsForSync { onSyncDue(self) } else { syncLater(on: loop) }
         if more { loop.post { self.passLane(on: loop) } }
+    }
+
+    // MARK: Requests that wait
+
+    struct Unacknowledged: Sendable {
+        var committedAt: Offset
+        var result: AppendResult
+        var completion: @Sendable (AppendProgress) -> Void
+    }
+
+    /// Raises the high watermark, completes the requests that wait for it, and notifies watchers.
+    func raiseHighWatermark(to offset: Offset) {
+        let (before, _) = committedEnd.max(offset.rawValue, ordering: .acquiringAndReleasing)
+        guard offset.rawValue > before else { return }
+        // The log may have been truncated since the caller computed `offset`. `altered` lowers the high watermark after a truncation.
+        let end = log.endOffset
+        if offset > end { committedEnd.min(end.rawValue, ordering: .acquiringAndReleasing) }
+        log.dropCommittedTransactions(below: offset)
+        let (released, watchers) = state.withLock { state -> ([Unacknowledged], [Watcher]) in
+            var watchers = state.watchers
+            if !watchers.isEmpty { state.watchers = [] }
+            if !state.replicaWatchers.isEmpty {
+                watchers += state.takeReplicaWatchers { $0.highWatermark.map { $0 < offset } ?? false }
+            }
+            return (state.takeCommitted(below: offset), watchers)
+        }
+        for waiting in released { waiting.completion(.done(waiting.result)) }
+        for watcher in watchers { watcher.notify() }
+    }
+}
+
+extension Partition.State {
+    /// Parks an appended request until its records are committed, or synced.
+    fileprivate mutating func park(_ request: AppendRequest, _ result: AppendResult, end: Offset) {
+        if request.acks == -1 {
+            assert(unacknowledged.last?.committedAt ?? end <= end, "requests wait in the order of their offsets")
+            unacknowledged.append(
+                Partition.Unacknowledged(committedAt: end, result: result, completion: request.completion))
+        } else {
+            unsynced.append(Partition.Unsynced(end: end, result: result, completion: request.completion))
+        }
+    }
+
+    /// Removes the requests whose records are all below `offset`, the high watermark, and returns them.
+    mutating func takeCommitted(below offset: Offset) -> [Partition.Unacknowledged] {
+        let count = unacknowledged.prefix { $0.committedAt <= offset }.count
+        guard count > 0 else { return [] }
+        defer { unacknowledged.removeFirst(count) }
+        return Array(unacknowledged.prefix(count))
     }
 }
 

@@ -67,31 +67,6 @@ package final class Partition: Sendable {
 
         /// Whether requests or other users wait for the lane.
         var hasMore: Bool { !queue.isEmpty || !laneWaiters.isEmpty }
-
-        /// Parks an appended request until its records are committed, or synced.
-        mutating func park(_ request: AppendRequest, _ result: AppendResult, end: Offset) {
-            if request.acks == -1 {
-                assert(unacknowledged.last?.committedAt ?? end <= end, "requests wait in the order of their offsets")
-                unacknowledged.append(
-                    Unacknowledged(committedAt: end, result: result, completion: request.completion))
-            } else {
-                unsynced.append(Unsynced(end: end, result: result, completion: request.completion))
-            }
-        }
-
-        /// Removes the requests whose records are all below `offset`, the high watermark, and returns them.
-        mutating func takeCommitted(below offset: Offset) -> [Unacknowledged] {
-            let count = unacknowledged.prefix { $0.committedAt <= offset }.count
-            guard count > 0 else { return [] }
-            defer { unacknowledged.removeFirst(count) }
-            return Array(unacknowledged.prefix(count))
-        }
-    }
-
-    struct Unacknowledged: Sendable {
-        var committedAt: Offset
-        var result: AppendResult
-        var completion: @Sendable (AppendProgress) -> Void
     }
 
     /// Creates a replica without a role. `highWatermark` is that of the checkpoint.
@@ -131,26 +106,6 @@ package final class Partition: Sendable {
     package var leaderEpoch: LeaderEpoch? { state.withLock { $0.leader?.epoch } }
     /// The follower's state; nil on a leader, and while the partition has no leader.
     package var follower: PartitionFollower? { state.withLock { $0.follower } }
-
-    /// Raises the high watermark, completes the requests that wait for it, and notifies watchers.
-    func raiseHighWatermark(to offset: Offset) {
-        let (before, _) = committedEnd.max(offset.rawValue, ordering: .acquiringAndReleasing)
-        guard offset.rawValue > before else { return }
-        // The log may have been truncated since the caller computed `offset`. `altered` lowers the high watermark after a truncation.
-        let end = log.endOffset
-        if offset > end { committedEnd.min(end.rawValue, ordering: .acquiringAndReleasing) }
-        log.dropCommittedTransactions(below: offset)
-        let (released, watchers) = state.withLock { state -> ([Unacknowledged], [Watcher]) in
-            var watchers = state.watchers
-            if !watchers.isEmpty { state.watchers = [] }
-            if !state.replicaWatchers.isEmpty {
-                watchers += state.takeReplicaWatchers { $0.highWatermark.map { $0 < offset } ?? false }
-            }
-            return (state.takeCommitted(below: offset), watchers)
-        }
-        for waiting in released { waiting.completion(.done(waiting.result)) }
-        for watcher in watchers { watcher.notify() }
-    }
 
     // MARK: Watching
 
