@@ -213,9 +213,11 @@ final class SharePartitionLeader {
         window.updateLogStart(replica.log.startOffset.rawValue)
         for holder in holders { takers.seeAgain(holder, at: loop.now) }
         do throws(ShareAcknowledgeError) {
-            guard try window.acknowledge(acknowledgements, by: holders, moment) else { return completion(ShareResult(.none)) }
+            let needed = try window.acknowledge(acknowledgements, by: holders, mayWrite: !isWaitingToRetry, moment)
+            if case .none = needed { return completion(ShareResult(.none)) }
             for acknowledgement in acknowledgements { group.localGroups.counters.count(acknowledgement) }
             waiting.append(completion)
+            if case .begun(let write) = needed { send(write) }
             update()
         } catch {
             completion(ShareResult(error))
@@ -256,14 +258,13 @@ final class SharePartitionLeader {
             duties?.update()
             readExpiries()
         }
-        write()
+        if !isWaitingToRetry, let write = window.beginWrite(moment) { send(write) }
         arm()
         deadLetters.begin()
         cursor?.onChange()
     }
 
-    private func write() {
-        guard !isWaitingToRetry, let write = window.beginWrite(moment) else { return }
+    private func send(_ write: ShareWrite) {
         precondition(inFlight.isEmpty, "one write of a window is in flight at a time")
         (inFlight, waiting) = (waiting, [])
         lastWrite = loop.now

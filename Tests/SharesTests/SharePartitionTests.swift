@@ -42,7 +42,7 @@ final class WindowHarness {
     }
 
     func acknowledge(_ said: [ShareAcknowledgement], _ holder: Int32) throws(ShareAcknowledgeError) -> Bool {
-        try window.acknowledge(said, by: [holder], moment)
+        try window.acknowledge(said, by: [holder], mayWrite: false, moment) == .later
     }
 
     func say(_ type: AcknowledgeType, _ range: ClosedRange<Int64>, _ holder: Int32) throws(ShareAcknowledgeError) {
@@ -67,6 +67,20 @@ final class WindowHarness {
 }
 
 @Suite struct SharePartitionTests {
+    @Test func `acknowledgements begin their write, unless another one is in flight`() throws {
+        let harness = WindowHarness()
+        #expect(harness.fetch(1, max: 20) == ["0-19 x1"])
+        func say(_ type: AcknowledgeType, _ first: Int64, _ last: Int64) throws -> NeededWrite {
+            let said = ShareAcknowledgement(first: first, last: last, type)
+            return try harness.window.acknowledge([said], by: [1], mayWrite: true, harness.moment)
+        }
+        #expect(try say(.renew, 0, 19) == .none)
+        #expect(try say(.accept, 0, 9) == .begun(ShareWrite(startOffset: 10, completeCount: 0, batches: [])))
+        #expect(try say(.accept, 10, 19) == .later)
+        _ = harness.window.finishWrite(isStored: true, harness.moment)
+        #expect(harness.window.startOffset == 10 && harness.store()?.startOffset == 20)
+    }
+
     @Test func `accepted records leave the window when that is stored`() throws {
         let harness = WindowHarness()
         #expect(harness.fetch(1, max: 20) == ["0-19 x1"])

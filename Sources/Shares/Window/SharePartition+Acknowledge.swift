@@ -38,12 +38,22 @@ package struct ShareWrite: Hashable, Sendable {
     }
 }
 
+/// The write that acknowledgements need. Their member waits until it is stored.
+package enum NeededWrite: Hashable, Sendable {
+    /// They renew locks, or name records that are done.
+    case none
+    /// The driver must send it, and call `finishWrite`.
+    case begun(ShareWrite)
+    /// The next one of `beginWrite`.
+    case later
+}
+
 extension SharePartition {
     /// Records what a member says of records that one of its `holders` has: all of it, or nothing. `acknowledgements` are in
-    /// order. Returns whether the member must wait until it is stored.
+    /// order. With `mayWrite` their write begins, unless another one is in flight.
     package mutating func acknowledge(
-        _ acknowledgements: [ShareAcknowledgement], by holders: [Int32], _ moment: Moment
-    ) throws(ShareAcknowledgeError) -> Bool {
+        _ acknowledgements: [ShareAcknowledgement], by holders: [Int32], mayWrite: Bool, _ moment: Moment
+    ) throws(ShareAcknowledgeError) -> NeededWrite {
         var known: [ShareAcknowledgement] = []
         known.reserveCapacity(acknowledgements.count)
         // Nobody needs to know what became of records that are done, or that retention has deleted.
@@ -66,9 +76,10 @@ extension SharePartition {
                 if item.type == .release { settings.delay(&condition, seed: item.first, moment) }
             }
         }
-        let mustWait = known.contains { $0.type != .renew }
-        needsWrite = needsWrite || mustWait
-        return mustWait
+        guard known.contains(where: { $0.type != .renew }) else { return .none }
+        needsWrite = true
+        guard mayWrite, let write = beginWrite(moment) else { return .later }
+        return .begun(write)
     }
 
     private func check(_ acknowledgement: ShareAcknowledgement, _ holders: [Int32]) throws(ShareAcknowledgeError) {

@@ -73,7 +73,7 @@ extension ShareWorld {
             for offset in acknowledgement.first...acknowledgement.last { counts[offset] = window.state(of: offset)?.deliveryCount }
         }
         do throws(ShareAcknowledgeError) {
-            let mustWait = try window.acknowledge(acknowledgements, by: [member.holder], moment)
+            let mustWait = try window.acknowledge(acknowledgements, by: [member.holder], mayWrite: false, moment) == .later
             for acknowledgement in known {
                 for offset in max(acknowledgement.first, window.startOffset, log.start)...acknowledgement.last {
                     if !oracle.has(offset, member.number) {
