@@ -16,6 +16,7 @@ export REVISION := $(shell git describe --always --dirty 2>/dev/null)
 RELEASE := --configuration release -Xswiftc -enforce-exclusivity=unchecked -Xswiftc -Xfrontend -Xswiftc -function-sections \
 	-Xcc -ffunction-sections
 BINARY := .build/release/martlet
+LINK_ORDER := .build/link-order
 SEEDS ?= 1000
 # The first seed of `make simulate`; another each time, and printed.
 SEED ?= $(shell od -An -N4 -tu4 /dev/urandom | tr -d " ")
@@ -37,8 +38,12 @@ install-broker: toolchain
 toolchain:
 	@Tools/scripts/toolchain
 
+$(LINK_ORDER): Tools/Package/link-order.gz
+	@mkdir -p $(@D)
+	@gzip -dc $< >$@.new && mv $@.new $@
+
 .PHONY: build
-build: toolchain ## Build the program: .build/release/martlet
+build: toolchain $(LINK_ORDER) ## Build the program: .build/release/martlet
 	@STATIC_RUNTIME=1 swift build $(RELEASE) --product martlet
 
 .PHONY: build-tests
@@ -46,7 +51,7 @@ build-tests: toolchain
 	@swift build $(RELEASE) --build-tests
 
 .PHONY: package
-package: toolchain ## Build the Debian package, and an archive for other systems, in .build/package
+package: toolchain $(LINK_ORDER) ## Build the Debian package, and an archive for other systems, in .build/package
 	@Tools/scripts/install package
 	@STATIC_RUNTIME=1 SHARED_LIBRARIES=1 swift build $(RELEASE) --product martlet
 	@install -D $(BINARY) .build/package/shared
@@ -58,16 +63,16 @@ images: package ## Build two container images from the package, in .build/packag
 	@Tools/Package/images
 
 .PHONY: run
-run: toolchain ## Install the libraries, build, and start one broker on 127.0.0.1:9092 with its data in ./data
+run: toolchain $(LINK_ORDER) ## Install the libraries, build, and start one broker on 127.0.0.1:9092 with its data in ./data
 	@Tools/scripts/program $(RELEASE)
 	@exec .build/bin/martlet broker
 
 .PHONY: quick
-quick: toolchain
+quick: toolchain $(LINK_ORDER)
 	@MARTLET_QUICK=1 Tools/scripts/program $(RELEASE)
 
 .PHONY: cluster
-cluster: toolchain ## Install the libraries, build, and start three brokers on 127.0.0.1:9092, 9192 and 9292, data in ./data-cluster
+cluster: toolchain $(LINK_ORDER) ## Install the libraries, build, and start three brokers on 127.0.0.1:9092, 9192 and 9292, data in ./data-cluster
 	@Tools/scripts/program $(RELEASE)
 	@exec .build/bin/martlet cluster try $(if $(PORTS),--ports $(PORTS))
 

@@ -89,7 +89,7 @@ func settings(of room: String) -> [SwiftSetting] {
 let runtime: [LinkerSetting] = {
     guard Context.environment["STATIC_RUNTIME"] != nil else { return [] }
     let folder = "\(Context.packageDirectory)/Tools/Package"
-    let options = ["--build-id=sha1", "-z", "now", "--section-ordering-file=\(folder)/link-order"]
+    let options = ["--build-id=sha1", "-z", "now", "--section-ordering-file=\(Context.packageDirectory)/.build/link-order"]
     let isShared = Context.environment["SHARED_LIBRARIES"] != nil
     let ofGcc: [String] = isShared ? [] : ["-L\(folder)/linker", "-Xclang-linker", "-static-libgcc"]
     let ofLinker: [String] = options.flatMap { ["-Xlinker", $0] }

@@ -1,5 +1,6 @@
 """What one produced batch, one fetch and one heartbeat cost the broker: instructions, system calls and copied bytes. They are
 counted, not timed, so that a busy machine changes nothing, and each has a bound: nobody makes these paths dearer unseen."""
+import gzip
 import os
 import socket
 import struct
@@ -184,7 +185,8 @@ def test_a_batch_a_fetch_and_a_heartbeat_cost_no_more_than_before(tmp_path, coun
 
 @pytest.mark.skipif("MARTLET_BINARY" in os.environ, reason="another program has other functions")
 def test_the_functions_that_are_kept_together_exist():
-    named = {line.removeprefix(".text.") for line in (ROOT / "Tools/Package/link-order").read_text().split()}
+    order = gzip.decompress((ROOT / "Tools/Package/link-order.gz").read_bytes()).decode()
+    named = {line.removeprefix(".text.") for line in order.split()}
     symbols = subprocess.run(["nm", "--defined-only", BINARY], check=True, capture_output=True, text=True).stdout.splitlines()
     missing = named - {line.split()[-1] for line in symbols}
     assert len(missing) < len(named) / 5, "a broker takes more memory than it needs: run Tools/scripts/link-order"
