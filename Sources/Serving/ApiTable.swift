@@ -1,14 +1,85 @@
-// The APIs that a node serves, and the dispatch of requests to their handlers. ApiVersions, the names of metrics and
-// Docs/protocol-support.md follow from the same table.
+// The table of the APIs that a node serves, and the dispatch of requests to their handlers. A row has all that a node knows of a kind of
+// request, but for its rights, which the type of the request has. ApiVersions, the names of metrics and Docs/protocol-support.md
+// follow from the rows, which are in `ApiTable+Serving` and `ApiTable+Administration`.
 
-import Authorization
-import Bytes
-import Coordinators
-import Delays
-import Metadata
-import Monitoring
-import Shares
+package import Authorization
+package import Bytes
+package import Monitoring
 package import WireProtocol
+
+/// An API with the versions that this broker serves.
+package final class Api: Sendable {
+    /// Which requests of a connection a request may be in flight together with (`KafkaSession`).
+    package enum Concurrency: Sendable {
+        case nothing
+        case sameApi
+        /// Heartbeats and commits: the coordinator of a group handles them in the order in which they arrive.
+        case membership
+        /// Nodes send these to each other, and none relies on an earlier one.
+        case anything
+    }
+
+    /// The longest request. The event loop decodes and handles a request at once, and others wait.
+    package enum Length: Sendable {
+        /// It has names and numbers.
+        case short
+        /// It may name all partitions.
+        case long
+        /// It carries records, or what members and clients write for each other.
+        case any
+
+        var bytesMax: Int {
+            switch self {
+            case .short: 1 << 20
+            case .long: 8 << 20
+            case .any: .max
+            }
+        }
+    }
+
+    /// What a connection needs to know before the request is decoded.
+    package struct Traits: Sendable {
+        /// What its time counts for in metrics.
+        package var kind = RequestKind.administration
+        var concurrency = Concurrency.nothing
+    }
+
+    package let key: ApiKey
+    package let versions: ClosedRange<Int16>
+    /// The lowest version that ApiVersions announces. For Produce it is below `versions`: librdkafka compresses nothing unless
+    /// the broker announces version 0.
+    let announcedMin: Int16
+    package let traits: Traits
+    let bytesMax: Int
+    /// The most elements in all lists of a request together: topics, partitions, members. Controllers get the replicas of whole brokers.
+    let elementsMax: Int
+    let handle: @Sendable (inout ByteReader, Call) throws(DecodeError) -> Void
+
+    /// Without other words, a request between nodes is long and runs beside anything; all others are short and run alone.
+    ///
+    /// `isForwarded`: a broker forwards the request, and the active controller checks the rights of the client. `usualForm` handles the most
+    /// frequent form of the request before it is decoded; for any other form it does nothing and returns false.
+    package init<Request: GuardedRequest>(
+        _ type: Request.Type, kind: RequestKind = .administration, beside: Concurrency? = nil, length: Length? = nil,
+        upTo latest: Int16? = nil, announcedMin: Int16? = nil, isForwarded: Bool = false,
+        usualForm: (@Sendable (ByteReader, Call) -> Bool)? = nil, _ handler: @escaping @Sendable (Request, Call) -> Void
+    ) {
+        key = Request.apiKey
+        versions = Request.versions.lowerBound...(latest ?? Request.versions.upperBound)
+        self.announcedMin = announcedMin ?? Request.versions.lowerBound
+        traits = Traits(kind: kind, concurrency: beside ?? (kind == .node ? .anything : .nothing))
+        bytesMax = (length ?? (kind == .node ? .long : .short)).bytesMax
+        elementsMax = key.listeners.contains(.broker) ? 400_000 : .max
+        handle = { (reader, call) throws(DecodeError) in
+            if let usualForm, usualForm(reader, call) { return }
+            let request = try Request(checking: &reader, version: call.version)
+            guard let access = call.access, !isForwarded || call.context.origin.isForControllers else {
+                return handler(request, call)
+            }
+            call.restrict(request, to: access, handler)
+        }
+    }
+}
 
 package final class ApiTable: Sendable {
     /// All served APIs, sorted by key.
@@ -19,7 +90,7 @@ package final class ApiTable: Sendable {
 
     /// The APIs of clients' records, groups, share groups and transactions, those between nodes, and `others`.
     package init(adding others: [Api]) {
-        all = (ApiTable.own + others).sorted { $0.key.rawValue < $1.key.rawValue }
+        all = (ApiTable.serving + others).sorted { $0.key.rawValue < $1.key.rawValue }
         var table: [Api?] = []
         for api in all {
             while table.count <= Int(api.key.rawValue) { table.append(nil) }
@@ -67,94 +138,6 @@ package final class ApiTable: Sendable {
             guard error.reason != .tooManyElements else { return call.failAsTooLong("with more than \(api.elementsMax) parts") }
             call.fail("a malformed request: \(key) version \(version): \(error)")
         }
-    }
-
-    private static let own: [Api] = [
-        // A producer sends the next batches before it has the response to the last ones.
-        Api(
-            ProduceRequest.self, kind: .produce, beside: .sameApi, length: .any, announcedMin: 0,
-            usualForm: ProduceHandler.handleSingle, ProduceHandler.handle),
-        Api(FetchRequest.self, kind: .fetch, beside: .sameApi, length: .long, usualForm: FetchHandler.handleSingle) {
-            request, call in
-            if call.context.origin.isForControllers {
-                QuorumHandler.handle(request, call)
-            } else {
-                FetchHandler.handle(request, call)
-            }
-        },
-        Api(VoteRequest.self, kind: .node, QuorumHandler.handle),
-        Api(BeginQuorumEpochRequest.self, kind: .node, QuorumHandler.handle),
-        Api(EndQuorumEpochRequest.self, kind: .node, QuorumHandler.handle),
-        Api(FetchSnapshotRequest.self, kind: .node, QuorumHandler.handle),
-        Api(UpdateRaftVoterRequest.self, kind: .node, beside: .nothing, ControllerHandler.handle),
-        Api(EnvelopeRequest.self, kind: .node, length: .any, ControllerHandler.handle),
-        Api(BrokerRegistrationRequest.self, kind: .node, ControllerHandler.handle),
-        Api(BrokerHeartbeatRequest.self, kind: .node, ControllerHandler.handleHeartbeat),
-        Api(ControllerRegistrationRequest.self, kind: .node, ControllerHandler.handle),
-        Api(AllocateProducerIdsRequest.self, kind: .node, ControllerHandler.handle),
-        Api(AssignReplicasToDirsRequest.self, kind: .node, ControllerHandler.handle),
-        Api(ListOffsetsRequest.self, kind: .metadata, length: .long, ListOffsetsHandler.handle),
-        Api(MetadataRequest.self, kind: .metadata, length: .long, MetadataHandler.handle),
-        Api(OffsetCommitRequest.self, kind: .commit, beside: .membership, length: .long, OffsetCommitHandler.handle),
-        Api(OffsetFetchRequest.self, kind: .commit, length: .long, OffsetFetchHandler.handle),
-        Api(FindCoordinatorRequest.self, kind: .metadata, FindCoordinatorHandler.handle),
-        Api(JoinGroupRequest.self, kind: .group, length: .any, JoinGroupHandler.handle),
-        Api(HeartbeatRequest.self, kind: .group, beside: .membership, HeartbeatHandler.handle),
-        Api(LeaveGroupRequest.self, kind: .group, LeaveGroupHandler.handle),
-        Api(SyncGroupRequest.self, kind: .group, length: .any, SyncGroupHandler.handle),
-        Api(DescribeGroupsRequest.self, DescribeGroupsHandler.handle),
-        Api(ListGroupsRequest.self, ListGroupsHandler.handle),
-        Api(OffsetDeleteRequest.self, kind: .commit, OffsetDeleteHandler.handle),
-        Api(ApiVersionsRequest.self, kind: .metadata, ApiVersionsHandler.handle),
-        Api(SaslHandshakeRequest.self, LoginsHandler.handshake),
-        Api(SaslAuthenticateRequest.self, LoginsHandler.authenticate),
-        Api(InitProducerIdRequest.self, kind: .metadata, upTo: InitProducerIdHandler.latestVersion, InitProducerIdHandler.handle),
-        Api(AddPartitionsToTxnRequest.self, beside: .anything, AddPartitionsHandler.handle),
-        Api(AddOffsetsToTxnRequest.self, AddOffsetsHandler.handle),
-        Api(EndTxnRequest.self, EndTransactionHandler.handle),
-        Api(TxnOffsetCommitRequest.self, kind: .commit, length: .long, TransactionalOffsetsHandler.handle),
-        Api(WriteTxnMarkersRequest.self, kind: .node) { request, call in
-            call.waitsForOthers()
-            call.shard.transactions.markerWriter.write(request) { call.answer($0) }
-        },
-        Api(ListTransactionsRequest.self, ListTransactionsHandler.handle),
-        Api(DescribeTransactionsRequest.self, DescribeTransactionsHandler.handle),
-        Api(OffsetForLeaderEpochRequest.self, kind: .metadata, length: .long, OffsetForLeaderEpochHandler.handle),
-        Api(ConsumerGroupHeartbeatRequest.self, kind: .group, beside: .membership, ConsumerGroupHeartbeatHandler.handle),
-        Api(ConsumerGroupDescribeRequest.self, ConsumerGroupDescribeHandler.handle),
-        Api(StreamsGroupHeartbeatRequest.self, kind: .group, beside: .membership, StreamsGroupHeartbeatHandler.handle),
-        Api(StreamsGroupDescribeRequest.self, StreamsGroupDescribeHandler.handle),
-        Api(StreamsGroupTopologyDescriptionUpdateRequest.self, kind: .group, TopologyDescriptionHandler.handle),
-        Api(AlterPartitionRequest.self, kind: .node, ControllerHandler.handle),
-        Api(DeleteGroupsRequest.self, DeleteGroupsHandler.handle),
-        Api(ShareFetchRequest.self, kind: .fetch, length: .long, ShareFetchHandler.handle),
-        Api(ShareAcknowledgeRequest.self, kind: .commit, length: .long, ShareAcknowledgeHandler.handle),
-        Api(ShareGroupHeartbeatRequest.self, kind: .group, ShareGroupHeartbeatHandler.handle),
-        Api(ShareGroupDescribeRequest.self, ShareGroupDescribeHandler.handle),
-        Api(DescribeShareGroupOffsetsRequest.self, DescribeShareOffsetsHandler.handle),
-        Api(AlterShareGroupOffsetsRequest.self, AlterShareOffsetsHandler.handle),
-        Api(DeleteShareGroupOffsetsRequest.self, DeleteShareOffsetsHandler.handle),
-        Api(InitializeShareGroupStateRequest.self, kind: .node, askStateCoordinators),
-        Api(ReadShareGroupStateRequest.self, kind: .node, askStateCoordinators),
-        Api(WriteShareGroupStateRequest.self, kind: .node, length: .any) { request, call in
-            guard !request.mail.isEmpty || !request.delays.isEmpty else { return askStateCoordinators(request, call) }
-            call.waitsForOthers()
-            if let asked = DelayRequest(request.delays) {
-                return call.shard.delays.receive(asked, within: .seconds(4)) { reply in
-                    call.answer(WriteShareGroupStateResponse { $0.delays = reply.rawValue })
-                }
-            }
-            call.shard.shares.receive(mail: request.mail) { receipt in
-                call.answer(WriteShareGroupStateResponse { $0.receipt = receipt })
-            }
-        },
-        Api(DeleteShareGroupStateRequest.self, kind: .node, askStateCoordinators),
-        Api(ReadShareGroupStateSummaryRequest.self, kind: .node, askStateCoordinators),
-    ]
-
-    private static func askStateCoordinators(_ request: some ShareStateRequest, _ call: Call) {
-        call.waitsForOthers()
-        call.shard.shares.coordinators.ask(request) { call.answer($0) }
     }
 }
 
