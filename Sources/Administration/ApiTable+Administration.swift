@@ -9,13 +9,13 @@ import WireProtocol
 
 extension ApiTable {
     /// All APIs of a node.
-    package static let complete = ApiTable(adding: administration + ClientRequests.all.map { forClients($0) })
+    package static let complete = ApiTable(adding: administration)
 
     private static let administration: [Api] = [
         Api(DescribeClientQuotasRequest.self) { request, call in call.answer(call.shard.view.image.quotas.describe(request)) },
         Api(DescribeDelegationTokenRequest.self, DelegationTokensHandler.describe),
         Api(DeleteRecordsRequest.self, length: .long) { DeleteRecordsOperation($0, $1).start() },
-        Api(DescribeAclsRequest.self, AclsHandler.describe),
+        Api(DescribeAclsRequest.self, remark: "SECURITY_DISABLED without an authorizer", AclsHandler.describe),
         Api(DescribeUserScramCredentialsRequest.self, ScramUsersHandler.describe),
         Api(DescribeConfigsRequest.self, length: .long, DescribeConfigsHandler.handle),
         Api(AlterReplicaLogDirsRequest.self, AlterReplicaLogDirsHandler.handle),
@@ -24,13 +24,54 @@ extension ApiTable {
         Api(DescribeClusterRequest.self, kind: .metadata, DescribeClusterHandler.handle),
         Api(ListConfigResourcesRequest.self, ListConfigResourcesHandler.handle),
         Api(DescribeTopicPartitionsRequest.self, kind: .metadata, DescribeTopicPartitionsHandler.handle),
-        Api(GetTelemetrySubscriptionsRequest.self, ClientMetricsHandler.subscribe),
-        Api(PushTelemetryRequest.self, length: .any, ClientMetricsHandler.push),
+        Api(
+            GetTelemetrySubscriptionsRequest.self,
+            remark: "announced, as PushTelemetry, while there are subscriptions",
+            ClientMetricsHandler.subscribe),
+        Api(
+            PushTelemetryRequest.self, length: .any,
+            remark: "a broker keeps the last values of each client, which the console shows",
+            ClientMetricsHandler.push),
+        forController(
+            CreateTopicsRequest.self,
+            remark:
+                "REQUEST_TIMED_OUT where no controller responds within the time that the request names, at most 30 s, as for all that it"
+                + " decides"),
+        forController(DeleteTopicsRequest.self),
+        forController(
+            CreatePartitionsRequest.self,
+            remark: "not for `__consumer_offsets`: groups would lose what they have committed"),
+        forController(AlterConfigsRequest.self, remark: "not for broker loggers, as in Kafka"),
+        forController(
+            IncrementalAlterConfigsRequest.self,
+            remark: "levels of broker loggers, too, until the node ends"),
+        forController(DescribeQuorumRequest.self),
+        forController(UnregisterBrokerRequest.self),
+        forController(UnregisterControllerRequest.self),
+        forController(UpdateFeaturesRequest.self),
+        forController(AddRaftVoterRequest.self),
+        forController(RemoveRaftVoterRequest.self),
+        forController(ElectLeadersRequest.self),
+        forController(
+            AlterPartitionReassignmentsRequest.self,
+            remark: "a broker whose log directories are cordoned keeps the replicas that it has"),
+        forController(ListPartitionReassignmentsRequest.self),
+        forController(CreateAclsRequest.self, remark: "SECURITY_DISABLED without an authorizer"),
+        forController(DeleteAclsRequest.self, remark: "SECURITY_DISABLED without an authorizer"),
+        forController(
+            AlterUserScramCredentialsRequest.self,
+            remark: "one request may change both mechanisms of a user, which Kafka refuses: so both get a new password at once"),
+        forController(
+            AlterClientQuotasRequest.self,
+            remark: "an entity that a request has twice stays as it is, as its error says; Kafka makes the first change"),
+        forController(CreateDelegationTokenRequest.self),
+        forController(RenewDelegationTokenRequest.self),
+        forController(ExpireDelegationTokenRequest.self),
     ]
 
     /// The API of a request that a broker forwards to the active controller, but for what the broker itself decides.
-    private static func forClients<Request: ControllerRequest>(_ type: Request.Type) -> Api {
-        Api(type, isForwarded: true) { request, call in
+    private static func forController<Request: ControllerRequest>(_ type: Request.Type, remark: String = "") -> Api {
+        Api(type, forwardedAs: type, remark: remark) { request, call in
             if let request = request as? IncrementalAlterConfigsRequest,
                 ConnectionChanges.handle(request, call) || LoggerLevels.change(request, call)
                     || AmqpManagement.change(request, call) || DelayExplanation.cancel(request, call)

@@ -159,7 +159,9 @@ extension Broker {
                 clusterId: node.identity.clusterId, endpoints: node.configuration.ownQuorumEndpoints,
                 fetchBytesMax: node.configuration.int("controller.quorum.fetch.max.bytes"),
                 snapshotBytesMax: node.configuration.int("controller.quorum.fetch.snapshot.max.bytes")),
-            incarnation: replicas.local.incarnation, logger: node.logger, access: node.access, callbacks: callbacks)
+            incarnation: replicas.local.incarnation, logger: node.logger, access: node.access,
+            forwarded: ApiTable.complete.forwarded,
+            callbacks: callbacks)
     }
 
     /// Logs that the access rules in the metadata have no effect, as when a node with an authorizer is started again without one.

@@ -103,6 +103,8 @@ package final class MetadataDriver {
     let logger: Logger
     /// The authorizer; nil for a node without one.
     let access: NodeAccess?
+    /// The requests of clients that an envelope may carry.
+    let forwarded: [any ControllerRequest.Type]
     package let callbacks: Callbacks
     /// The feature levels from formatting, for the first leader.
     let bootstrap: [VersionedRecord]
@@ -161,7 +163,7 @@ package final class MetadataDriver {
     package init(
         loop: any EventLoop, environment: Environment, node: NodeConfiguration, loaded: LoadedMetadata,
         snapshots: SnapshotWriter, peers: NodePeers, senderInfo: QuorumSenderInfo, incarnation: Uuid, logger: Logger,
-        access: NodeAccess? = nil, callbacks: Callbacks
+        access: NodeAccess? = nil, forwarded: [any ControllerRequest.Type], callbacks: Callbacks
     ) {
         self.loop = loop
         self.environment = environment
@@ -179,6 +181,8 @@ package final class MetadataDriver {
         self.incarnation = incarnation
         self.logger = logger
         self.access = access
+        // DescribeConfigs comes in an envelope only for the report of the balance.
+        self.forwarded = forwarded + [DescribeConfigsRequest.self]
         self.callbacks = callbacks
         sessions = BrokerSessions(
             timeout: .milliseconds(node.int("broker.session.timeout.ms")), local: quorum.local.id)

@@ -12,6 +12,7 @@ extension ApiTable {
         // A producer sends the next batches before it has the response to the last ones.
         Api(
             ProduceRequest.self, kind: .produce, beside: .sameApi, length: .any, announcedMin: 0,
+            remark: "announced from 0 on, as Kafka does for old clients",
             usualForm: ProduceHandler.handleSingle, ProduceHandler.handle),
         Api(FetchRequest.self, kind: .fetch, beside: .sameApi, length: .long, usualForm: FetchHandler.handleSingle) {
             request, call in
@@ -33,11 +34,21 @@ extension ApiTable {
         Api(AllocateProducerIdsRequest.self, kind: .node, ControllerHandler.handle),
         Api(AssignReplicasToDirsRequest.self, kind: .node, ControllerHandler.handle),
         Api(ListOffsetsRequest.self, kind: .metadata, length: .long, ListOffsetsHandler.handle),
-        Api(MetadataRequest.self, kind: .metadata, length: .long, MetadataHandler.handle),
+        Api(
+            MetadataRequest.self, kind: .metadata, length: .long,
+            remark: "always names the broker that responds: librdkafka forgets the brokers that are not named",
+            MetadataHandler.handle),
         Api(OffsetCommitRequest.self, kind: .commit, beside: .membership, length: .long, OffsetCommitHandler.handle),
-        Api(OffsetFetchRequest.self, kind: .commit, length: .long, OffsetFetchHandler.handle),
+        Api(
+            OffsetFetchRequest.self, kind: .commit, length: .long,
+            remark: "a former coordinator responds NOT_COORDINATOR, since version 9 with UNSTABLE_OFFSET_COMMIT for each partition:"
+                + " librdkafka asks again only then",
+            OffsetFetchHandler.handle),
         Api(FindCoordinatorRequest.self, kind: .metadata, FindCoordinatorHandler.handle),
-        Api(JoinGroupRequest.self, kind: .group, length: .any, JoinGroupHandler.handle),
+        Api(
+            JoinGroupRequest.self, kind: .group, length: .any,
+            remark: "at most 100 protocols, since the coordinator compares those of all members",
+            JoinGroupHandler.handle),
         Api(HeartbeatRequest.self, kind: .group, beside: .membership, HeartbeatHandler.handle),
         Api(LeaveGroupRequest.self, kind: .group, LeaveGroupHandler.handle),
         Api(SyncGroupRequest.self, kind: .group, length: .any, SyncGroupHandler.handle),
@@ -47,10 +58,23 @@ extension ApiTable {
         Api(ApiVersionsRequest.self, kind: .metadata, ApiVersionsHandler.handle),
         Api(SaslHandshakeRequest.self, LoginsHandler.handshake),
         Api(SaslAuthenticateRequest.self, LoginsHandler.authenticate),
-        Api(InitProducerIdRequest.self, kind: .metadata, upTo: InitProducerIdHandler.latestVersion, InitProducerIdHandler.handle),
-        Api(AddPartitionsToTxnRequest.self, beside: .anything, AddPartitionsHandler.handle),
+        Api(
+            InitProducerIdRequest.self, kind: .metadata, upTo: InitProducerIdHandler.latestVersion,
+            remark:
+                "no two-phase commits (KIP-939); a producer with an older epoch is refused, where Kafka aborts the transaction of its"
+                + " successor: a replaced producer must not harm that one",
+            InitProducerIdHandler.handle),
+        Api(
+            AddPartitionsToTxnRequest.self, beside: .anything,
+            remark: "new partitions wait up to 100 ms for the end of the last transaction",
+            AddPartitionsHandler.handle),
         Api(AddOffsetsToTxnRequest.self, AddOffsetsHandler.handle),
-        Api(EndTxnRequest.self, EndTransactionHandler.handle),
+        Api(
+            EndTxnRequest.self,
+            remark:
+                "a commit after a timeout gets PRODUCER_FENCED, from which Kafka Streams recovers (KAFKA-20785); earlier releases of Kafka"
+                + " respond INVALID_TXN_STATE",
+            EndTransactionHandler.handle),
         Api(TxnOffsetCommitRequest.self, kind: .commit, length: .long, TransactionalOffsetsHandler.handle),
         Api(WriteTxnMarkersRequest.self, kind: .node) { request, call in
             call.waitsForOthers()
@@ -61,9 +85,15 @@ extension ApiTable {
         Api(OffsetForLeaderEpochRequest.self, kind: .metadata, length: .long, OffsetForLeaderEpochHandler.handle),
         Api(ConsumerGroupHeartbeatRequest.self, kind: .group, beside: .membership, ConsumerGroupHeartbeatHandler.handle),
         Api(ConsumerGroupDescribeRequest.self, ConsumerGroupDescribeHandler.handle),
-        Api(StreamsGroupHeartbeatRequest.self, kind: .group, beside: .membership, StreamsGroupHeartbeatHandler.handle),
+        Api(
+            StreamsGroupHeartbeatRequest.self, kind: .group, beside: .membership,
+            remark: "a member that reports other tasks than it should have gets them again; Kafka sends them only once",
+            StreamsGroupHeartbeatHandler.handle),
         Api(StreamsGroupDescribeRequest.self, StreamsGroupDescribeHandler.handle),
-        Api(StreamsGroupTopologyDescriptionUpdateRequest.self, kind: .group, TopologyDescriptionHandler.handle),
+        Api(
+            StreamsGroupTopologyDescriptionUpdateRequest.self, kind: .group,
+            remark: "UNSUPPORTED_VERSION, as in Kafka without a plug-in that keeps descriptions",
+            TopologyDescriptionHandler.handle),
         Api(AlterPartitionRequest.self, kind: .node, ControllerHandler.handle),
         Api(DeleteGroupsRequest.self, DeleteGroupsHandler.handle),
         Api(ShareFetchRequest.self, kind: .fetch, length: .long, ShareFetchHandler.handle),

@@ -1,9 +1,10 @@
 // The table of the APIs that a node serves, and the dispatch of requests to their handlers. A row has all that a node knows of a kind of
-// request, but for its rights, which the type of the request has. ApiVersions, the names of metrics and Docs/protocol-support.md
-// follow from the rows, which are in `ApiTable+Serving` and `ApiTable+Administration`.
+// request, but for its rights, which the type of the request has. ApiVersions, the names of metrics, what an envelope may carry and
+// Docs/protocol-support.md follow from the rows, which are in `ApiTable+Serving` and `ApiTable+Administration`.
 
 package import Authorization
 package import Bytes
+package import Metadata
 package import Monitoring
 package import WireProtocol
 
@@ -54,15 +55,20 @@ package final class Api: Sendable {
     /// The most elements in all lists of a request together: topics, partitions, members. Controllers get the replicas of whole brokers.
     let elementsMax: Int
     let handle: @Sendable (inout ByteReader, Call) throws(DecodeError) -> Void
+    /// The type of the request if brokers forward it to the active controller.
+    fileprivate let forwardedType: (any ControllerRequest.Type)?
+    /// What Docs/protocol-support.md says of the API, such as a difference from Kafka.
+    package let remark: String
 
     /// Without other words, a request between nodes is long and runs beside anything; all others are short and run alone.
     ///
-    /// `isForwarded`: a broker forwards the request, and the active controller checks the rights of the client. `usualForm` handles the most
-    /// frequent form of the request before it is decoded; for any other form it does nothing and returns false.
+    /// With `forwardedAs` a broker forwards the request, and the active controller checks the rights of the client. `usualForm` handles the
+    /// most frequent form of the request before it is decoded; for any other form it does nothing and returns false.
     package init<Request: GuardedRequest>(
         _ type: Request.Type, kind: RequestKind = .administration, beside: Concurrency? = nil, length: Length? = nil,
-        upTo latest: Int16? = nil, announcedMin: Int16? = nil, isForwarded: Bool = false,
-        usualForm: (@Sendable (ByteReader, Call) -> Bool)? = nil, _ handler: @escaping @Sendable (Request, Call) -> Void
+        upTo latest: Int16? = nil, announcedMin: Int16? = nil, forwardedAs forwardedType: (any ControllerRequest.Type)? = nil,
+        remark: String = "", usualForm: (@Sendable (ByteReader, Call) -> Bool)? = nil,
+        _ handler: @escaping @Sendable (Request, Call) -> Void
     ) {
         key = Request.apiKey
         versions = Request.versions.lowerBound...(latest ?? Request.versions.upperBound)
@@ -70,6 +76,8 @@ package final class Api: Sendable {
         traits = Traits(kind: kind, concurrency: beside ?? (kind == .node ? .anything : .nothing))
         bytesMax = (length ?? (kind == .node ? .long : .short)).bytesMax
         elementsMax = key.listeners.contains(.broker) ? 400_000 : .max
+        (self.forwardedType, self.remark) = (forwardedType, remark)
+        let isForwarded = forwardedType != nil
         handle = { (reader, call) throws(DecodeError) in
             if let usualForm, usualForm(reader, call) { return }
             let request = try Request(checking: &reader, version: call.version)
@@ -113,6 +121,9 @@ package final class ApiTable: Sendable {
 
     /// The APIs that listeners of `kind` serve.
     package func served(on kind: ListenerKinds) -> [Api] { all.filter { $0.key.listeners.contains(kind) } }
+
+    /// The requests of clients that brokers forward to the active controller.
+    package var forwarded: [any ControllerRequest.Type] { all.compactMap(\.forwardedType) }
 
     /// Decodes a request and runs its handler. `reader` is behind the request header.
     func handle(_ reader: inout ByteReader, _ call: Call) {

@@ -7,22 +7,6 @@ import Controller
 import Environment
 package import WireProtocol
 
-package enum ClientRequests {
-    /// All such requests. Dispatch, forwarding and the contents of an envelope follow from this table.
-    package static let all: [any ControllerRequest.Type] = [
-        CreateTopicsRequest.self, DeleteTopicsRequest.self, CreatePartitionsRequest.self, AlterConfigsRequest.self,
-        IncrementalAlterConfigsRequest.self, DescribeQuorumRequest.self, UnregisterBrokerRequest.self,
-        UnregisterControllerRequest.self, UpdateFeaturesRequest.self, AddRaftVoterRequest.self, RemoveRaftVoterRequest.self,
-        ElectLeadersRequest.self, AlterPartitionReassignmentsRequest.self, ListPartitionReassignmentsRequest.self,
-        CreateAclsRequest.self, DeleteAclsRequest.self, AlterUserScramCredentialsRequest.self,
-        AlterClientQuotasRequest.self,
-        CreateDelegationTokenRequest.self, RenewDelegationTokenRequest.self, ExpireDelegationTokenRequest.self,
-    ]
-
-    /// What an envelope may carry. DescribeConfigs comes in one only for the report of the balance.
-    static let byKey = Dictionary(uniqueKeysWithValues: (all + [DescribeConfigsRequest.self]).map { ($0.apiKey, $0) })
-}
-
 extension MetadataDriver {
     /// Runs `decide` on the controller. `completion` runs when the records are committed and visible on this node.
     func decide<Reply>(

@@ -99,7 +99,8 @@ extension EnvelopeRequest: ControllerRequest {
         // The client may have given the request up since. If not, the broker sends it again.
         guard deadline < 0 || driver.controllerTime <= deadline else { return completion(.success(errorResponse(.notController))) }
         var reader = ByteReader(requestData)
-        guard let header = try? RequestHeader(from: &reader), let type = header.apiKey.flatMap({ ClientRequests.byKey[$0] })
+        guard let header = try? RequestHeader(from: &reader),
+            let type = driver.forwarded.first(where: { $0.apiKey == header.apiKey })
         else { return completion(.success(errorResponse(.invalidRequest))) }
         guard type.versions.contains(header.requestApiVersion) else {
             return completion(.success(errorResponse(.unsupportedVersion)))
