@@ -51,7 +51,9 @@ enum ConnectionChanges {
         guard let resource = request.resources.first, resource.resourceType == DescribeConfigsRequest.connectionsType else {
             return false
         }
-        func answer(_ code: ErrorCode, _ message: String? = nil) { call.answer(resource, code, message) }
+        func answer(_ code: ErrorCode, _ message: String? = nil) {
+            call.answer(IncrementalAlterConfigsResponse(resource, code, message))
+        }
         guard call.access?.allows(.alter, .cluster) ?? true else {
             answer(.clusterAuthorizationFailed, ErrorCode.clusterAuthorizationFailed.message)
             return true
@@ -80,11 +82,10 @@ enum ConnectionChanges {
     }
 }
 
-extension Call {
-    /// Responds to an IncrementalAlterConfigs request with the result of one resource.
-    func answer(_ resource: IncrementalAlterConfigsRequest.AlterConfigsResource, _ code: ErrorCode, _ message: String?) {
-        answer(
-            IncrementalAlterConfigsResponse { $0.responses = [.init(resource.resourceType, resource.resourceName, code, message)] })
+extension IncrementalAlterConfigsResponse {
+    /// The response with the result of one resource.
+    init(_ resource: IncrementalAlterConfigsRequest.AlterConfigsResource, _ code: ErrorCode, _ message: String?) {
+        self.init { $0.responses = [.init(resource.resourceType, resource.resourceName, code, message)] }
     }
 }
 

@@ -137,7 +137,7 @@ package final class ApiTable: Sendable {
                 ? ApiVersionsHandler.rejectVersion(call) : call.fail("unsupported version \(version) of \(key)")
         }
         guard reader.remaining <= api.bytesMax else {
-            return call.failAsTooLong("of \(reader.remaining) bytes, and such requests have at most \(api.bytesMax)")
+            return failAsTooLong(call, "of \(reader.remaining) bytes, and such requests have at most \(api.bytesMax)")
         }
         reader.elementsLeft = api.elementsMax
         call.shard.counters.count(key)
@@ -146,14 +146,12 @@ package final class ApiTable: Sendable {
         do {
             try api.handle(&reader, call)
         } catch {
-            guard error.reason != .tooManyElements else { return call.failAsTooLong("with more than \(api.elementsMax) parts") }
+            guard error.reason != .tooManyElements else { return failAsTooLong(call, "with more than \(api.elementsMax) parts") }
             call.fail("a malformed request: \(key) version \(version): \(error)")
         }
     }
-}
 
-extension Call {
-    fileprivate func failAsTooLong(_ size: String) {
-        fail("a \(context.apiKey) request \(size): name fewer topics, partitions or other things at once")
+    private func failAsTooLong(_ call: Call, _ size: String) {
+        call.fail("a \(call.context.apiKey) request \(size): name fewer topics, partitions or other things at once")
     }
 }

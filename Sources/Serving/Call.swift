@@ -1,4 +1,5 @@
-// One request in flight: who sent it, what it asks for, and how its response gets back to the connection.
+// One request in flight: who sent it, what it asks for, and how its response gets back to the connection. All that a call can do is
+// here, and in `Call+Access`, `Call+Quotas` and `Call+Groups`.
 
 package import Authorization
 package import Basics
@@ -302,4 +303,8 @@ package final class Call: Caller {
         if reason == .disconnected, complete() { recordTimes() }
         onWake(reason)
     }
+}
+
+extension Call: SingleAppendCaller {
+    package func finish(_ append: SingleAppend, with outcome: AppendOutcome) { ProduceHandler.respond(to: append, outcome, self) }
 }

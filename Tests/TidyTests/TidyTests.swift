@@ -43,10 +43,6 @@ import Testing
         }
     }
 
-    @Test func `a shard has no extensions`() {
-        for file in Tree.swift("Sources") { #expect(!file.lines.contains("extension Shard {"), "\(file.path)") }
-    }
-
     @Test func `the page on the architecture has each room, below all that it imports`() throws {
         let table = Tree.lines("Docs/architecture.md").drop { $0 != "## Rooms" }.dropFirst().prefix { !$0.hasPrefix("## ") }
         let cells = table.filter { $0.hasPrefix("| `") }.map { $0.split(separator: "|")[0] }

@@ -63,7 +63,9 @@ enum DelayExplanation {
         guard call.context.origin.kind == .broker, let resource = request.resources.first, resource.resourceType == type else {
             return false
         }
-        func answer(_ code: ErrorCode, _ message: String? = nil) { call.answer(resource, code, message) }
+        func answer(_ code: ErrorCode, _ message: String? = nil) {
+            call.answer(IncrementalAlterConfigsResponse(resource, code, message))
+        }
         let chosen = resource.configs.count == 1 ? filter(resource.configs[0].name, resource.configs[0].value) : nil
         if !(call.access?.allows(.delete, Resource(.topic, resource.resourceName)) ?? true) {
             answer(.topicAuthorizationFailed)

@@ -34,7 +34,8 @@ package enum ControllerHandler {
     package static func forward<Request: ControllerRequest>(
         _ request: Request, for call: Call, _ completion: @escaping (Request.Response) -> Void
     ) {
-        call.shard.node.sendToController(request, of: call.requestingClient(), timeout: timeout, on: call.loop) { result in
+        let client = RequestingClient(parking: call, version: call.version)
+        call.shard.node.sendToController(request, of: client, timeout: timeout, on: call.loop) { result in
             switch result {
             case .success(let response): completion(response)
             case .failure(.unsupported):
@@ -69,26 +70,25 @@ package enum ControllerHandler {
     }
 }
 
-extension Call {
-    /// The client as the controller knows it, for a request that the broker sends for it now: the call's own, or another one in
-    /// `version`. The client gives it up when its connection ends.
-    func requestingClient(version: Int16? = nil) -> RequestingClient {
-        var client = controllerClient(version: version ?? context.version)
+extension RequestingClient {
+    /// The client of `call`, for a request in `version` that goes on after the call has its response.
+    init(of call: Call, version: Int16) {
+        let (context, origin) = (call.context, call.context.origin)
+        self.init(
+            clientId: context.clientId, correlationId: context.correlationId, version: version, host: origin.remoteAddress.host,
+            principal: origin.principal, listener: origin.listener)
+    }
+
+    /// The client of `call`, for a request in `version` that the call waits for. Parks the call: the client gives the request up when its
+    /// connection ends.
+    init(parking call: Call, version: Int16) {
+        self.init(of: call, version: version)
         let withdrawal = Withdrawal()
-        client.withdrawal = withdrawal
-        if canBeAnswered {
-            park { reason in if reason == .disconnected { withdrawal.withdraw() } }
+        self.withdrawal = withdrawal
+        if call.canBeAnswered {
+            call.park { reason in if reason == .disconnected { withdrawal.withdraw() } }
         } else {
             withdrawal.withdraw()
         }
-        return client
-    }
-
-    /// The client as the controller knows it, for a request that goes on after the call has its response.
-    func controllerClient(version: Int16) -> RequestingClient {
-        let origin = context.origin
-        return RequestingClient(
-            clientId: context.clientId, correlationId: context.correlationId, version: version, host: origin.remoteAddress.host,
-            principal: origin.principal, listener: origin.listener)
     }
 }

@@ -17,7 +17,7 @@ enum MetadataHandler {
             $0.topics = missing.map { CreateTopicsRequest.CreatableTopic(automatic: $0, on: configuration) }
         }
         // The quota of the client counts the partitions. A topic beyond it stays unknown until the client asks again.
-        let client = call.requestingClient(version: CreateTopicsRequest.versions.upperBound)
+        let client = RequestingClient(parking: call, version: CreateTopicsRequest.versions.upperBound)
         call.shard.node.sendToController(creation, of: client, timeout: .seconds(10), on: call.loop) { _ in
             call.answer(response(request, call))
         }

@@ -10,12 +10,10 @@ import Replicas
 import Shares
 import WireProtocol
 
-extension Call {
-    /// The error of a request to change a share group that no coordinator has to see.
-    fileprivate func changeError(_ groupId: String) -> ErrorCode? {
-        guard shard.shares.isServed else { return .unsupportedVersion }
-        return groupId.isEmpty ? .invalidGroupId : nil
-    }
+/// The error of a request to change a share group that no coordinator has to see.
+private func changeError(_ groupId: String, _ shard: Shard) -> ErrorCode? {
+    guard shard.shares.isServed else { return .unsupportedVersion }
+    return groupId.isEmpty ? .invalidGroupId : nil
 }
 
 enum AlterShareOffsetsHandler {
@@ -23,7 +21,7 @@ enum AlterShareOffsetsHandler {
     private typealias Partition = AlterShareGroupOffsetsResponse.AlterShareGroupOffsetsResponsePartition
 
     static func handle(_ request: AlterShareGroupOffsetsRequest, _ call: Call) {
-        if let code = call.changeError(request.groupId) { return fail(code, call) }
+        if let code = changeError(request.groupId, call.shard) { return fail(code, call) }
         call.waitsForOthers()
         var codes: [SharePartitionKey: ErrorCode] = [:]
         var starts: [Uuid: [Int32: Int64?]] = [:]
@@ -101,7 +99,7 @@ enum DeleteShareOffsetsHandler {
     private typealias Topic = DeleteShareGroupOffsetsResponse.DeleteShareGroupOffsetsResponseTopic
 
     static func handle(_ request: DeleteShareGroupOffsetsRequest, _ call: Call) {
-        if let code = call.changeError(request.groupId) { return fail(code, call) }
+        if let code = changeError(request.groupId, call.shard) { return fail(code, call) }
         call.waitsForOthers()
         let groupId = request.groupId
         let ids = Set(request.topics.compactMap { call.shard.view.topic($0.topicName)?.id })

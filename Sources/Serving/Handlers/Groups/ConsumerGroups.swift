@@ -8,17 +8,15 @@ import Metadata
 import Replicas
 import WireProtocol
 
-extension Call {
-    /// Whether the cluster has the feature and this node's configuration allows the protocol.
-    fileprivate var servesConsumerGroups: Bool {
-        shard.view.image.level(of: "group.version") >= 1
-            && shard.node.configuration.list("group.coordinator.rebalance.protocols").contains("consumer")
-    }
+/// Whether the cluster has the feature and this node's configuration allows the protocol.
+private func servesConsumerGroups(_ shard: Shard) -> Bool {
+    shard.view.image.level(of: "group.version") >= 1
+        && shard.node.configuration.list("group.coordinator.rebalance.protocols").contains("consumer")
 }
 
 enum ConsumerGroupHeartbeatHandler {
     static func handle(_ request: ConsumerGroupHeartbeatRequest, _ call: Call) {
-        guard call.servesConsumerGroups else { return fail(.unsupportedVersion, call) }
+        guard servesConsumerGroups(call.shard) else { return fail(.unsupportedVersion, call) }
         let client = call.groupClient(isNew: request.memberId.isEmpty)
         call.askCoordinator(of: request.groupId) { core, token, moment in
             core.leasedHeartbeat(request, client, token, moment)
@@ -38,7 +36,7 @@ enum ConsumerGroupHeartbeatHandler {
 enum ConsumerGroupDescribeHandler {
     static func handle(_ request: ConsumerGroupDescribeRequest, _ call: Call) {
         call.describeGroups(
-            request.groupIds, withOperations: request.includeAuthorizedOperations, isServed: call.servesConsumerGroups
+            request.groupIds, withOperations: request.includeAuthorizedOperations, isServed: servesConsumerGroups(call.shard)
         ) {
             $0.describeConsumerGroup($1, $2, $3)
         } done: { groups in

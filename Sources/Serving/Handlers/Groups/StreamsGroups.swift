@@ -10,24 +10,22 @@ import Metadata
 import Replicas
 import WireProtocol
 
-extension Call {
-    /// Why this node serves no streams groups; nil if it does.
-    fileprivate var streamsError: String? {
-        guard shard.view.image.level(of: "streams.version") >= 1 else {
-            return "The cluster offers no streams groups: raise its feature streams.version to 1."
-        }
-        guard shard.node.configuration.list("group.coordinator.rebalance.protocols").contains("streams") else {
-            return "The broker offers no streams groups: add streams to its group.coordinator.rebalance.protocols."
-        }
-        return nil
+/// Why this node serves no streams groups; nil if it does.
+private func streamsError(_ shard: Shard) -> String? {
+    guard shard.view.image.level(of: "streams.version") >= 1 else {
+        return "The cluster offers no streams groups: raise its feature streams.version to 1."
     }
+    guard shard.node.configuration.list("group.coordinator.rebalance.protocols").contains("streams") else {
+        return "The broker offers no streams groups: add streams to its group.coordinator.rebalance.protocols."
+    }
+    return nil
 }
 
 enum StreamsGroupHeartbeatHandler {
     private static let creationTimeout: Duration = .seconds(10)
 
     static func handle(_ request: StreamsGroupHeartbeatRequest, _ call: Call) {
-        if let text = call.streamsError { return fail(.unsupportedVersion, call, text) }
+        if let text = streamsError(call.shard) { return fail(.unsupportedVersion, call, text) }
         // Members stay until they leave.
         if request.memberEpoch == 0, let error = call.shard.node.error(without: .streamsGroups) {
             return fail(error.code, call, error.text)
@@ -47,7 +45,7 @@ enum StreamsGroupHeartbeatHandler {
 
     /// Has the controller create internal topics in the name of the client, and tells the coordinator which are still missing.
     private static func create(_ topics: [CreateTopicsRequest.CreatableTopic], of groupId: String, _ call: Call) {
-        let (shard, client) = (call.shard, call.controllerClient(version: CreateTopicsRequest.versions.upperBound))
+        let (shard, client) = (call.shard, RequestingClient(of: call, version: CreateTopicsRequest.versions.upperBound))
         let request = CreateTopicsRequest { $0.topics = topics }
         shard.node.sendToController(request, of: client, timeout: creationTimeout, on: call.loop) { result in
             let response = (try? result.get()) ?? request.errorResponse(.requestTimedOut)
@@ -68,7 +66,7 @@ enum StreamsGroupHeartbeatHandler {
 
 enum StreamsGroupDescribeHandler {
     static func handle(_ request: StreamsGroupDescribeRequest, _ call: Call) {
-        let isServed = call.streamsError == nil
+        let isServed = streamsError(call.shard) == nil
         call.describeGroups(request.groupIds, withOperations: request.includeAuthorizedOperations, isServed: isServed) {
             core, id, token, _ in
             core.describeStreamsGroup(id, wantsTopologyDescription: request.includeTopologyDescription, token)

@@ -14,11 +14,11 @@ enum InitProducerIdHandler {
     private static let firstVersionWithFenced: Int16 = 4
 
     static func handle(_ request: InitProducerIdRequest, _ call: Call) {
-        guard (request.producerId == -1) == (request.producerEpoch == -1) else { return call.answer(.refused(.invalidRequest)) }
+        guard (request.producerId == -1) == (request.producerEpoch == -1) else { return refuse(.invalidRequest, call) }
         guard let transactionalId = request.transactionalId else { return answerWithNewId(call) }
-        guard !transactionalId.isEmpty else { return call.answer(.refused(.invalidRequest)) }
+        guard !transactionalId.isEmpty else { return refuse(.invalidRequest, call) }
         // The client may have found this coordinator before a node with an older release came.
-        if let error = call.shard.node.error(without: .transactions) { return call.answer(.refused(error.code)) }
+        if let error = call.shard.node.error(without: .transactions) { return refuse(error.code, call) }
         call.waitsForOthers()
         call.shard.transactions.askWithProducerId(transactionalId) { core, freshId, token, moment in
             core.initProducerId(request, freshId: freshId, token, moment)
@@ -29,10 +29,12 @@ enum InitProducerIdHandler {
         }
     }
 
+    private static func refuse(_ code: ErrorCode, _ call: Call) { call.answer(InitProducerIdResponse.refused(code)) }
+
     private static func answerWithNewId(_ call: Call) {
         call.shard.transactions.producerIds.next { id in
             // Clients retry this error.
-            guard let id else { return call.answer(.refused(.coordinatorLoadInProgress)) }
+            guard let id else { return refuse(.coordinatorLoadInProgress, call) }
             call.answer(
                 InitProducerIdResponse {
                     $0.producerId = id
@@ -45,9 +47,4 @@ enum InitProducerIdHandler {
 extension ErrorCode {
     /// The error for clients that do not know PRODUCER_FENCED.
     var forOldProducers: ErrorCode { self == .producerFenced ? .invalidProducerEpoch : self }
-}
-
-extension Call {
-    /// Has the type of the response, so that a caller can write `.refused(code)`.
-    fileprivate func answer(_ response: InitProducerIdResponse) { answer(response, version: version) }
 }

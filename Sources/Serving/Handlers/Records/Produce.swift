@@ -8,7 +8,7 @@ import ClusterImage
 import Environment
 import Log
 import Monitoring
-package import Operations
+import Operations
 import Quotas
 import Replicas
 import Replication
@@ -111,7 +111,7 @@ enum ProduceHandler {
     }
 
     /// The short form of the response has no place for an error or a throttle time.
-    fileprivate static func respond(to append: SingleAppend, _ outcome: AppendOutcome, _ call: Call) {
+    static func respond(to append: SingleAppend, _ outcome: AppendOutcome, _ call: Call) {
         let topic = append.topic
         guard case .stored(let base, let time, let start) = outcome, append.acks != 0, append.throttleTime == .zero,
             !call.shard.limited.produce, !call.shard.limited.request
@@ -221,10 +221,6 @@ enum ProduceHandler {
         case .refused(let reason): reason as? ProduceError ?? ProduceError(code: .unknownServerError)
         }
     }
-}
-
-extension Call: SingleAppendCaller {
-    package func finish(_ append: SingleAppend, with outcome: AppendOutcome) { ProduceHandler.respond(to: append, outcome, self) }
 }
 
 extension InvalidBatchError.Kind {

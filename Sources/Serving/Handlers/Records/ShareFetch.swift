@@ -16,7 +16,7 @@ enum ShareFetchHandler {
         }
         let step = ShareRequest(client, epoch: request.shareSessionEpoch, acknowledgements: request.acknowledgements)
         let demand = request.demand(bytesMax: call.shard.limits.fetchBytesMax)
-        call.asMember(client) { call.shard.shares.fetch(step, demand) { respond($0, call) } }
+        client.submit(call) { call.shard.shares.fetch(step, demand) { respond($0, call) } }
     }
 
     private static func respond(_ outcome: ShareOutcome, _ call: Call) {
@@ -52,7 +52,7 @@ enum ShareAcknowledgeHandler {
         guard call.shard.shares.isServed else { return refuse(.unsupportedVersion) }
         guard let client = ShareClient(request.groupId, request.memberId, call) else { return refuse(.invalidRequest) }
         let step = ShareRequest(client, epoch: request.shareSessionEpoch, acknowledgements: request.acknowledgements)
-        call.asMember(client) { call.shard.shares.acknowledge(step) { respond($0, call) } }
+        client.submit(call) { call.shard.shares.acknowledge(step) { respond($0, call) } }
     }
 
     private static func respond(_ outcome: ShareOutcome, _ call: Call) {
@@ -79,17 +79,15 @@ extension ShareClient {
         guard let groupId, !groupId.isEmpty, let memberId, !memberId.isEmpty else { return nil }
         self.init(groupId: groupId, memberId: memberId, connection: call.connectionNumber, subject: call.access?.subject)
     }
-}
 
-extension Call {
-    /// Runs `send`, which gives the request to the group. The group learns when the connection ends, and when the node stops.
-    fileprivate func asMember(_ client: ShareClient, _ send: () -> Void) {
-        let shares = shard.shares
-        guard atEndOfConnection("share:" + client.groupId, { shares.endConnection(of: client) }) else {
-            return fail("the connection has members of too many share groups: use further connections")
+    /// Runs `send`, which gives the request of `call` to the group. The group learns when the connection ends, and when the node stops.
+    fileprivate func submit(_ call: Call, _ send: () -> Void) {
+        let shares = call.shard.shares
+        guard call.atEndOfConnection("share:" + groupId, { shares.endConnection(of: self) }) else {
+            return call.fail("the connection has members of too many share groups: use further connections")
         }
         send()
-        park { if $0 == .nodeStopping { shares.finishFetches(of: client) } }
+        call.park { if $0 == .nodeStopping { shares.finishFetches(of: self) } }
     }
 }
 
