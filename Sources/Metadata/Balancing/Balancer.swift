@@ -34,7 +34,7 @@ final class Balancer {
     /// Something has happened during the present step that the next one must see soon.
     private var hasNews = false
     private var isClosed = false
-    private lazy var timer = EarliestTimer(on: driver.loop) { [weak self] in self?.decide() }
+    private lazy var timer = EarliestTimer(on: driver.loop) { [weak self] in self?.beginStep() }
 
     init(_ driver: MetadataDriver) {
         self.driver = driver
@@ -42,7 +42,7 @@ final class Balancer {
         status = BalanceStatus(
             report: BalanceReport(image.balanceSettings(driver.node), reason: "the controller makes its first plan"))
         loads.recordBrokers(of: image, at: driver.loop.now)
-        decideSoon()
+        beginStepSoon()
     }
 
     func close() {
@@ -53,13 +53,13 @@ final class Balancer {
     private var interval: Duration { driver.controller.image.balanceSettings(driver.node).interval }
 
     func record(_ load: BalanceLoads.Load, of broker: NodeId) {
-        if loads.record(load, of: broker, in: driver.controller.image, at: driver.loop.now) { decideSoon() }
+        if loads.record(load, of: broker, in: driver.controller.image, at: driver.loop.now) { beginStepSoon() }
     }
 
     func imageChanged() {
         let now = driver.controller.image
         loads.recordBrokers(of: now, at: driver.loop.now)
-        if !driver.controller.hasSameBrokers(as: image) || copies.contains(where: { !isRunning($0) }) { decideSoon() }
+        if !driver.controller.hasSameBrokers(as: image) || copies.contains(where: { !isRunning($0) }) { beginStepSoon() }
     }
 
     private func partition(of move: BalanceMove) -> PartitionImage? {
@@ -68,13 +68,13 @@ final class Balancer {
 
     private func isRunning(_ copy: BalanceMove) -> Bool { partition(of: copy)?.adding == [copy.to] }
 
-    private func decideSoon() {
+    private func beginStepSoon() {
         if isDeciding { hasNews = true } else { timer.set(driver.loop.now + min(Balancer.stepDelay, interval)) }
     }
 
     // MARK: Steps
 
-    private func decide() {
+    private func beginStep() {
         guard !isClosed else { return }
         (isDeciding, hasNews, image) = (true, false, driver.controller.image)
         loads.prune(to: image)
@@ -109,7 +109,7 @@ final class Balancer {
 
     private func finishStep(hasMoved: Bool) {
         isDeciding = false
-        if hasMoved || hasNews { decideSoon() } else { timer.set(driver.loop.now + interval) }
+        if hasMoved || hasNews { beginStepSoon() } else { timer.set(driver.loop.now + interval) }
     }
 
     // MARK: Log

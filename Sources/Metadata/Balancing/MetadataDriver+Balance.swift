@@ -42,7 +42,7 @@ extension DescribeConfigsResponse.DescribeConfigsResult {
 
 /// A broker forwards this request only for the report of the balance.
 extension DescribeConfigsRequest: ControllerRequest {
-    package func decide(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
+    package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
         guard resources.count <= 1, resources.allSatisfy({ $0.resourceType == DescribeConfigsRequest.balanceType }) else {
             return completion(.success(errorResponse(.invalidRequest)))
         }

@@ -11,7 +11,7 @@ import Raft
 package import WireProtocol
 
 extension DescribeQuorumRequest: ControllerRequest {
-    package func decide(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
+    package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
         completion(
             .success(
                 Response {
@@ -156,7 +156,7 @@ extension AddRaftVoterResponse: ExplainedResult {}
 extension RemoveRaftVoterResponse: ExplainedResult {}
 
 extension AddRaftVoterRequest: ControllerRequest {
-    package func decide(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
+    package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
         guard clusterId == nil || clusterId == driver.senderInfo.clusterId else {
             return completion(.success(errorResponse(.inconsistentClusterId)))
         }
@@ -193,7 +193,7 @@ extension AddRaftVoterRequest: ControllerRequest {
 }
 
 extension RemoveRaftVoterRequest: ControllerRequest {
-    package func decide(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
+    package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
         guard clusterId == nil || clusterId == driver.senderInfo.clusterId else {
             return completion(.success(errorResponse(.inconsistentClusterId)))
         }
@@ -210,7 +210,7 @@ extension RemoveRaftVoterRequest: ControllerRequest {
 }
 
 extension UpdateRaftVoterRequest: ControllerRequest {
-    package func decide(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
+    package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
         func end(_ code: ErrorCode) { completion(.success(errorResponse(code, by: driver))) }
         guard clusterId == nil || clusterId == driver.senderInfo.clusterId else { return end(.inconsistentClusterId) }
         guard currentLeaderEpoch == driver.epoch.rawValue else { return end(.notController) }

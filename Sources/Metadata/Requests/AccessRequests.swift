@@ -9,9 +9,9 @@ extension CreateAclsResponse.AclCreationResult: ExplainedResult {}
 extension DeleteAclsResponse.DeleteAclsFilterResult: ExplainedResult {}
 
 extension CreateAclsRequest: ControllerRequest {
-    package func decide(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
+    package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
         guard driver.access != nil else { return completion(.success(errorResponse(.securityDisabled))) }
-        driver.decide({ $0.createAccessRules(self) }, completion: completion)
+        driver.askController({ $0.createAccessRules(self) }, completion: completion)
     }
 
     package func errorResponse(_ code: ErrorCode) -> Response {
@@ -24,9 +24,9 @@ extension CreateAclsRequest: ControllerRequest {
 }
 
 extension DeleteAclsRequest: ControllerRequest {
-    package func decide(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
+    package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
         guard driver.access != nil else { return completion(.success(errorResponse(.securityDisabled))) }
-        driver.decide({ $0.deleteAccessRules(self) }, completion: completion)
+        driver.askController({ $0.deleteAccessRules(self) }, completion: completion)
     }
 
     package func errorResponse(_ code: ErrorCode) -> Response {

@@ -9,7 +9,7 @@ package import WireProtocol
 
 extension MetadataDriver {
     /// Runs `decide` on the controller. `completion` runs when the records are committed and visible on this node.
-    func decide<Reply>(
+    func askController<Reply>(
         _ decide: (inout Controller) -> Decision<Reply>, completion: @escaping (Result<Reply, MetadataFailure>) -> Void
     ) {
         submit(decide) { result in
@@ -22,8 +22,8 @@ extension MetadataDriver {
 // MARK: Topics
 
 extension CreateTopicsRequest: ControllerRequest {
-    package func decide(on driver: MetadataDriver, by requester: Requester, completion: @escaping Completion) {
-        driver.decide(
+    package func handle(on driver: MetadataDriver, by requester: Requester, completion: @escaping Completion) {
+        driver.askController(
             by: requester, refusingFrom: 6, { $0.createTopics(self, limits: driver.replicaLimits, quota: $1) },
             completion: completion)
     }
@@ -38,16 +38,16 @@ extension CreateTopicsRequest: ControllerRequest {
 }
 
 extension DeleteTopicsRequest: ControllerRequest {
-    package func decide(on driver: MetadataDriver, by requester: Requester, completion: @escaping Completion) {
-        driver.decide(by: requester, refusingFrom: 5, { $0.deleteTopics(self, quota: $1) }, completion: completion)
+    package func handle(on driver: MetadataDriver, by requester: Requester, completion: @escaping Completion) {
+        driver.askController(by: requester, refusingFrom: 5, { $0.deleteTopics(self, quota: $1) }, completion: completion)
     }
 
     package static func errorCodes(in response: Response) -> [ErrorCode] { response.responses.map(\.errorCode) }
 }
 
 extension CreatePartitionsRequest: ControllerRequest {
-    package func decide(on driver: MetadataDriver, by requester: Requester, completion: @escaping Completion) {
-        driver.decide(
+    package func handle(on driver: MetadataDriver, by requester: Requester, completion: @escaping Completion) {
+        driver.askController(
             by: requester, refusingFrom: 3, { $0.createPartitions(self, limits: driver.replicaLimits, quota: $1) },
             completion: completion)
     }
@@ -64,8 +64,8 @@ extension CreatePartitionsRequest: ControllerRequest {
 // MARK: Partitions
 
 extension ElectLeadersRequest: ControllerRequest {
-    package func decide(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
-        driver.decide({ $0.electLeaders(self) }, completion: completion)
+    package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
+        driver.askController({ $0.electLeaders(self) }, completion: completion)
     }
 
     /// Each partition also has the error, since version 0 has no field for the whole request.
@@ -82,8 +82,8 @@ extension ElectLeadersRequest: ControllerRequest {
 }
 
 extension AlterPartitionReassignmentsRequest: ControllerRequest {
-    package func decide(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
-        driver.decide({ $0.alterReassignments(self, limits: driver.replicaLimits) }, completion: completion)
+    package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
+        driver.askController({ $0.alterReassignments(self, limits: driver.replicaLimits) }, completion: completion)
     }
 
     /// Each partition also has the error.
@@ -101,7 +101,7 @@ extension AlterPartitionReassignmentsRequest: ControllerRequest {
 extension ListPartitionReassignmentsResponse: ResponseWithErrorCode {}
 
 extension ListPartitionReassignmentsRequest: ControllerRequest {
-    package func decide(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
-        driver.decide({ Decision(reply: $0.listReassignments(self)) }, completion: completion)
+    package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
+        driver.askController({ Decision(reply: $0.listReassignments(self)) }, completion: completion)
     }
 }

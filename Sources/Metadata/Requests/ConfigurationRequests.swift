@@ -23,8 +23,8 @@ extension AlterConfigsRequest: ControllerRequest {
         }
     }
 
-    package func decide(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
-        driver.decide({ $0.alterConfigurations(changes, validateOnly: validateOnly) }) { completion($0.map(Self.response)) }
+    package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
+        driver.askController({ $0.alterConfigurations(changes, validateOnly: validateOnly) }) { completion($0.map(Self.response)) }
     }
 }
 
@@ -40,15 +40,15 @@ extension IncrementalAlterConfigsRequest: ControllerRequest {
         }
     }
 
-    package func decide(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
+    package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
         if resources.count == 1, resources[0].resourceType == DescribeConfigsRequest.amqpType, !validateOnly {
             return changeDefinitions(on: driver, completion)
         }
-        driver.decide({ $0.alterConfigurations(changes, validateOnly: validateOnly) }) { completion($0.map(Self.response)) }
+        driver.askController({ $0.alterConfigurations(changes, validateOnly: validateOnly) }) { completion($0.map(Self.response)) }
     }
 
     private func changeDefinitions(on driver: MetadataDriver, _ completion: @escaping Completion) {
-        driver.decide({ $0.changeDefinitions(changes[0], limits: driver.replicaLimits) }) { result in
+        driver.askController({ $0.changeDefinitions(changes[0], limits: driver.replicaLimits) }) { result in
             completion(
                 result.map {
                     var response = Self.response([$0])

@@ -1,7 +1,7 @@
 // Sends requests to the active controller, on this node or another. Each node has one client, on the controller's loop. Inside
 // that loop call `send`, from other loops `NodeContext.sendToController`.
 //
-// A request is a message that conforms to `ControllerRequest`. If this node has the active controller, the request's `decide` handles
+// A request is a message that conforms to `ControllerRequest`. If this node has the active controller, the request's `handle` gets
 // it; else it goes to the leader of the quorum. After NOT_CONTROLLER, a lost connection or while there is no leader, the client tries
 // again with backoff until the deadline, and at once when another controller becomes active. So the controller may get a request
 // twice, and must recognise the second one. All other errors are responses to the caller.
@@ -126,7 +126,7 @@ package final class ControllerClient {
             return sent.completion(.failure(.timedOut))
         }
         let retry = { self.wait(backoff, until: sent.lastStart) { self.attempt(sent.next, $0) } }
-        if driver.isActive { return decide(sent, orRetry: retry) }
+        if driver.isActive { return askOwnController(sent, orRetry: retry) }
         guard let leader = driver.quorum.leader, leader != driver.quorum.local.id,
             let address = driver.controllerAddress(leader)
         else {
@@ -148,8 +148,8 @@ package final class ControllerClient {
     }
 
     /// Handles the request on this node, which has the active controller.
-    private func decide<Request: ControllerRequest>(_ sent: SentRequest<Request>, orRetry retry: @escaping () -> Void) {
-        sent.request.decide(on: driver, for: sent.client) { result in
+    private func askOwnController<Request: ControllerRequest>(_ sent: SentRequest<Request>, orRetry retry: @escaping () -> Void) {
+        sent.request.handle(on: driver, for: sent.client) { result in
             switch result {
             case .success(let response) where Request.isFromInactiveController(response): retry()
             case .success(let response): sent.completion(.success(response))

@@ -25,7 +25,7 @@ package protocol ControllerRequest: ClusterRequest {
 
     /// Handles the request. Inside the controller's loop, and only while it is active. `completion` runs when the records are
     /// committed. Only requests for tokens, and those that a quota limits, depend on who asks.
-    func decide(on driver: MetadataDriver, by requester: Requester, completion: @escaping Completion)
+    func handle(on driver: MetadataDriver, by requester: Requester, completion: @escaping Completion)
     /// Returns `errorResponse`; requests that name the active controller add it.
     func errorResponse(_ code: ErrorCode, by driver: MetadataDriver?) -> Response
     /// Returns the error codes that `errorResponse` sets.
@@ -65,17 +65,17 @@ extension ControllerRequest where Self: AlterConfigsRequestMessage {
 
 extension ControllerRequest {
     /// Handles what `client` may ask for. Requests of nodes come without a client.
-    func decide(on driver: MetadataDriver, for client: RequestingClient?, completion: @escaping Completion) {
+    func handle(on driver: MetadataDriver, for client: RequestingClient?, completion: @escaping Completion) {
         let requester = Requester(principal: client?.principal ?? .anonymous, client: client)
         guard let client, let access = client.access(driver, Self.apiKey) else {
-            return decide(on: driver, by: requester, completion: completion)
+            return handle(on: driver, by: requester, completion: completion)
         }
         var request = self
         switch request.restrict(to: access, RequestForm(version: client.version, isForControllers: false)) {
-        case .none, .partlyWithoutResponse: request.decide(on: driver, by: requester, completion: completion)
+        case .none, .partlyWithoutResponse: request.handle(on: driver, by: requester, completion: completion)
         case .refused(let response): completion(.success(response))
         case .partly(let complete):
-            request.decide(on: driver, by: requester) { result in
+            request.handle(on: driver, by: requester) { result in
                 completion(
                     result.map { response in
                         var response = response

@@ -95,7 +95,7 @@ extension Principal {
 }
 
 extension EnvelopeRequest: ControllerRequest {
-    package func decide(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
+    package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
         // The client may have given the request up since. If not, the broker sends it again.
         guard deadline < 0 || driver.controllerTime <= deadline else { return completion(.success(errorResponse(.notController))) }
         var reader = ByteReader(requestData)
@@ -112,10 +112,10 @@ extension EnvelopeRequest: ControllerRequest {
         let client = RequestingClient(
             clientId: header.clientId, correlationId: header.correlationId, version: header.requestApiVersion,
             host: HostAddress(bytes: clientHostAddress.array)?.description ?? "", principal: principal)
-        EnvelopeRequest.decide(type, &reader, client, on: driver, completion)
+        EnvelopeRequest.handleContent(type, &reader, client, on: driver, completion)
     }
 
-    private static func decide<Request: ControllerRequest>(
+    private static func handleContent<Request: ControllerRequest>(
         _ type: Request.Type, _ reader: inout ByteReader, _ client: RequestingClient, on driver: MetadataDriver,
         _ completion: @escaping Completion
     ) {
@@ -123,7 +123,7 @@ extension EnvelopeRequest: ControllerRequest {
         guard let request = try? Request(checking: &reader, version: version) else {
             return completion(.success(Response(errorCode: .invalidRequest)))
         }
-        request.decide(on: driver, for: client) { result in
+        request.handle(on: driver, for: client) { result in
             completion(
                 result.map { response in
                     EnvelopeResponse(response, to: type, version: version, correlationId: client.correlationId)

@@ -21,7 +21,7 @@ extension AlterPartitionResponse: ResponseWithErrorCode {}
 
 extension BrokerRegistrationRequest: ControllerRequest {
     /// Registers a broker. Its broker epoch is the offset of the registration record (KIP-631).
-    package func decide(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
+    package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
         let id = NodeId(brokerId)
         guard clusterId == driver.controller.image.clusterId else {
             return completion(.success(errorResponse(.inconsistentClusterId)))
@@ -50,7 +50,7 @@ extension BrokerRegistrationRequest: ControllerRequest {
 }
 
 extension BrokerHeartbeatRequest: ControllerRequest {
-    package func decide(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
+    package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
         let id = NodeId(brokerId)
         let otherBrokers = wantShutDown ? driver.controller.activeBrokers(except: id) : []
         let now = driver.loop.now
@@ -85,7 +85,7 @@ extension BrokerHeartbeatRequest: ControllerRequest {
 }
 
 extension ControllerRegistrationRequest: ControllerRequest {
-    package func decide(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
+    package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
         let records = driver.controller.registerController(
             id: NodeId(controllerId), incarnation: incarnationId,
             endpoints: listeners.map { RegisterControllerRecord.ControllerEndpoint($0) },
@@ -97,7 +97,7 @@ extension ControllerRegistrationRequest: ControllerRequest {
 }
 
 extension UnregisterBrokerRequest: ControllerRequest {
-    package func decide(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
+    package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
         driver.submit({ $0.unregister(NodeId(self.brokerId)) }) { result in
             if case .success(let response) = result, !response.errorCode.isError {
                 driver.sessions.forget(NodeId(self.brokerId))
@@ -108,7 +108,7 @@ extension UnregisterBrokerRequest: ControllerRequest {
 }
 
 extension UnregisterControllerRequest: ControllerRequest {
-    package func decide(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
+    package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
         guard !driver.quorum.voters.voters.contains(where: { $0.key.id == NodeId(controllerId) }) else {
             var response = errorResponse(.invalidRequest)
             response.errorMessage = "Cannot unregister controller \(controllerId) because it is part of the voter set."
@@ -119,7 +119,7 @@ extension UnregisterControllerRequest: ControllerRequest {
 }
 
 extension UpdateFeaturesRequest: ControllerRequest {
-    package func decide(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
+    package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
         let voters = driver.quorum.voters.voters.map(\.key.id)
         let decision = driver.controller.updateFeatures(self, kraftVersion: driver.kraftVersion, voters: voters)
         let isUpgrade = featureUpdates.contains {
@@ -141,7 +141,7 @@ extension UpdateFeaturesRequest: ControllerRequest {
 }
 
 extension AllocateProducerIdsRequest: ControllerRequest {
-    package func decide(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
+    package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
         guard let broker = driver.controller.image.brokers[NodeId(brokerId)], broker.epoch == brokerEpoch else {
             return completion(.success(errorResponse(.staleBrokerEpoch)))
         }
@@ -162,13 +162,13 @@ extension AllocateProducerIdsRequest: ControllerRequest {
 }
 
 extension AssignReplicasToDirsRequest: ControllerRequest {
-    package func decide(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
+    package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
         driver.submit({ $0.assignReplicas(self) }, completion: completion)
     }
 }
 
 extension AlterPartitionRequest: ControllerRequest {
-    package func decide(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
+    package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
         driver.submit({ $0.alterPartition(self) }, completion: completion)
     }
 }

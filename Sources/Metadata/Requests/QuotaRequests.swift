@@ -9,21 +9,21 @@ import Quotas
 package import WireProtocol
 
 extension MetadataDriver {
-    /// Decides about a change of partitions within the quota of the client. Requests of version `strictVersion` and later get errors for
+    /// Asks for a change of partitions within the quota of the client. Requests of version `strictVersion` and later get errors for
     /// what exceeds it. With earlier ones the change is made, and the client has to wait afterwards.
-    func decide<Reply: ResponseMessage>(
+    func askController<Reply: ResponseMessage>(
         by requester: Requester, refusingFrom strictVersion: Int16,
         _ decide: (inout Controller, PartitionQuota) -> Decision<Reply>,
         completion: @escaping (Result<Reply, MetadataFailure>) -> Void
     ) {
         guard let client = requester.client, controller.image.quotas.isLimited(.mutation) else {
-            return self.decide({ decide(&$0) { _ in true } }, completion: completion)
+            return self.askController({ decide(&$0) { _ in true } }, completion: completion)
         }
         let quotaClient = QuotaClient(user: client.principal.name, clientId: client.clientId ?? "")
         let start = loop.now
         var delay = Duration.zero
         partitionQuota.setRules(controller.image.quotas)
-        self.decide({ controller in
+        self.askController({ controller in
             decide(&controller) { count in
                 let result = partitionQuota.take(
                     Double(count), of: quotaClient, at: start, isStrict: client.version >= strictVersion)
@@ -46,8 +46,8 @@ extension MetadataDriver {
 extension AlterClientQuotasResponse.EntryData: ExplainedResult {}
 
 extension AlterClientQuotasRequest: ControllerRequest {
-    package func decide(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
-        driver.decide({ $0.alterQuotas(self) }, completion: completion)
+    package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
+        driver.askController({ $0.alterQuotas(self) }, completion: completion)
     }
 
     package func errorResponse(_ code: ErrorCode) -> Response {

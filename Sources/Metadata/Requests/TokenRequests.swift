@@ -25,7 +25,7 @@ extension MetadataDriver {
             return completion(.success(CreateDelegationTokenResponse(errorCode: .delegationTokenAuthDisabled)))
         }
         let now = environment.clock.wallClock
-        decide({ $0.createToken(request, by: requester, at: now) }) { result in
+        askController({ $0.createToken(request, by: requester, at: now) }) { result in
             completion(
                 result.map { response in
                     guard !response.errorCode.isError else { return response }
@@ -47,7 +47,7 @@ extension MetadataDriver {
         guard let tokenKey else { return completion(.success(TokenExpiry(errorCode: .delegationTokenAuthDisabled))) }
         let now = environment.clock.wallClock
         let id = controller.image.delegationTokens.first { tokenKey.isSecret(secret.array, of: $0.tokenId) }?.tokenId
-        decide({ $0.changeToken(id, period: period, isExpiry: isExpiry, by: requester, at: now) }, completion: completion)
+        askController({ $0.changeToken(id, period: period, isExpiry: isExpiry, by: requester, at: now) }, completion: completion)
     }
 
     /// Begins to remove tokens that have ended. Inside the controller's loop, once the node serves.
@@ -71,7 +71,7 @@ package protocol DelegationTokenRequest: ControllerRequest where Response: Respo
 }
 
 extension CreateDelegationTokenRequest: DelegationTokenRequest {
-    package func decide(on driver: MetadataDriver, by requester: Requester, completion: @escaping Completion) {
+    package func handle(on driver: MetadataDriver, by requester: Requester, completion: @escaping Completion) {
         driver.createToken(self, by: requester.principal, completion: completion)
     }
 }
@@ -81,7 +81,7 @@ extension RenewDelegationTokenRequest: DelegationTokenRequest {
         Response(TokenExpiry(errorCode: code, milliseconds: -1))
     }
 
-    package func decide(on driver: MetadataDriver, by requester: Requester, completion: @escaping Completion) {
+    package func handle(on driver: MetadataDriver, by requester: Requester, completion: @escaping Completion) {
         driver.changeToken(hmac, period: renewPeriodMs, isExpiry: false, by: requester.principal) {
             completion($0.map(Response.init))
         }
@@ -93,7 +93,7 @@ extension ExpireDelegationTokenRequest: DelegationTokenRequest {
         Response(TokenExpiry(errorCode: code, milliseconds: -1))
     }
 
-    package func decide(on driver: MetadataDriver, by requester: Requester, completion: @escaping Completion) {
+    package func handle(on driver: MetadataDriver, by requester: Requester, completion: @escaping Completion) {
         driver.changeToken(hmac, period: expiryTimePeriodMs, isExpiry: true, by: requester.principal) {
             completion($0.map(Response.init))
         }

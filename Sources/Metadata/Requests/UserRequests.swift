@@ -9,7 +9,7 @@ package import WireProtocol
 extension AlterUserScramCredentialsResponse.AlterUserScramCredentialsResult: ExplainedResult {}
 
 extension AlterUserScramCredentialsRequest: ControllerRequest {
-    package func decide(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
+    package func handle(on driver: MetadataDriver, by _: Requester, completion: @escaping Completion) {
         do throws(SecurityError) {
             var keys: [ScramKeys] = []
             for upsertion in upsertions {
@@ -20,7 +20,7 @@ extension AlterUserScramCredentialsRequest: ControllerRequest {
                     ScramKeys(storedKey: ByteSlice(credential.storedKey), serverKey: ByteSlice(credential.serverKey)))
             }
             let made = keys
-            driver.decide({ $0.alterUsers(self, keys: made) }, completion: completion)
+            driver.askController({ $0.alterUsers(self, keys: made) }, completion: completion)
         } catch {
             var response = errorResponse(.unsupportedSaslMechanism)
             for index in response.results.indices { response.results[index].errorMessage = "\(error)" }

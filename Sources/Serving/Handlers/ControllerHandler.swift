@@ -60,7 +60,7 @@ package enum ControllerHandler {
             }
             let driver = node.metadata?.value
             guard let driver, driver.isActive else { return respond(request.errorResponse(.notController, by: driver)) }
-            request.decide(on: driver, by: requester) { result in
+            request.handle(on: driver, by: requester) { result in
                 switch result {
                 case .success(let response): respond(response)
                 case .failure(let failure): respond(request.errorResponse(failure.code, by: driver))
