@@ -64,6 +64,9 @@ final class AmqpLink: TransportHandler {
         }
     }
 
+    /// Bytes that the broker has read of this connection.
+    var readByBrokerCount: Int { (transport as? VirtualTransport)?.peer?.readCount ?? 0 }
+
     /// Runs `action` in the loop of the connection after `delay` nanoseconds, unless it has ended by then.
     func after(_ delay: Int64, _ action: @escaping () -> Void) { loop.enter(after: delay) { if !self.hasEnded { action() } } }
 

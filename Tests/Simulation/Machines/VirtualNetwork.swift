@@ -194,6 +194,8 @@ final class VirtualTransport: Transport {
     /// What has not arrived never does.
     private var isDropped = false
     private var lastArrival: Int64 = 0
+    /// Bytes that its handler has got.
+    private(set) var readCount = 0
 
     var loop: any EventLoop { virtualLoop }
     let localAddress = SocketAddress(host: "10.0.0.1", port: 1)
@@ -272,8 +274,10 @@ final class VirtualTransport: Transport {
                 let count = min(target.capacity, chunk.count)
                 if count < chunk.count { waiting.insert(Array(chunk.dropFirst(count)), at: 0) }
                 target.memory.copy(ByteSlice(Array(chunk.prefix(count))), to: target.offset)
+                readCount += count
                 handler.received(ByteSlice(target.memory, offset: target.offset, count: count), isInTarget: true)
             } else {
+                readCount += chunk.count
                 handler.received(ByteSlice(chunk), isInTarget: false)
             }
         }
