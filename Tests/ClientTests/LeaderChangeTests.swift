@@ -80,6 +80,23 @@ import WireProtocol
         #expect(try found.only?.get().map(\.offset) == [Offset(9)])
     }
 
+    @Test(arguments: [[Int32(1), 2], [2, 1]])
+    func `the failure of one leader is reported at once and only once, while another leader is silent`(leaders: [Int32]) {
+        cluster.leaders = leaders
+        // Broker 2 does not know the request.
+        cluster.brokers[1]?.on(DeleteRecordsRequest.self) { _, _ in .park }
+        let client = cluster.client()
+        let found = Box<Result<[FoundOffset], ClientError>>()
+        Admin(client, timeout: .seconds(30)).deleteRecords([(partition, .zero), (TopicPartition("t", 1), .zero)]) {
+            found.values.append($0)
+        }
+        cluster.world.loop.pass(.milliseconds(100))
+        #expect(cluster.brokers[1]?.count(.deleteRecords) == 1)
+        #expect(found.only?.isSuccess == false)
+        cluster.world.loop.pass(.seconds(60))
+        #expect(found.values.count == 1)
+    }
+
     @Test(arguments: [false, true])
     func `single records are fetched from the new leader, whether the old one has stopped or not`(hasStopped: Bool) throws {
         stopLeader(at: FetchRequest.self)
