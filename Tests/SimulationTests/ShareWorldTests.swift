@@ -12,10 +12,13 @@ import Testing
     }
 
     @Test(arguments: 0..<10) func `members share all partitions, and no partition loses its place`(block: UInt64) {
+        var resetCount = 0
         for seed in block * 40 + 1...block * 40 + 40 {
-            let outcome = ShareGroupWorld.run(seed: seed)
+            let (outcome, count) = ShareGroupWorld.runCountingResets(seed: seed)
             #expect(outcome.violations.isEmpty, "seed \(seed): \(outcome.violations.first ?? "")")
+            resetCount += count
         }
+        #expect(resetCount > 0, "no reset of offsets has succeeded in these worlds")
     }
 
     @Test func `a seed is the same world again`() {

@@ -53,6 +53,8 @@ package final class ShareGroupWorld {
     var added: Set<SharePartitionKey> = []
     /// States with a place that must not be lost: members have worked there, or an operator knows that it was set.
     var placed: Set<SharePartitionKey> = []
+    /// Resets that have set all their partitions, and of whose success the operator has heard.
+    var resetCount = 0
     var hasFaults = true
     /// The coordinator hears of no change of the cluster.
     private var isDeaf = false
@@ -70,12 +72,16 @@ package final class ShareGroupWorld {
     }
 
     /// Runs one world of this kind.
-    package static func run(seed: UInt64) -> ProduceAndFetch.SimulationOutcome {
+    package static func run(seed: UInt64) -> ProduceAndFetch.SimulationOutcome { runCountingResets(seed: seed).outcome }
+
+    /// Runs one world, and also returns how many resets have succeeded. Many worlds have none: only a group without members takes one.
+    package static func runCountingResets(seed: UInt64) -> (outcome: ProduceAndFetch.SimulationOutcome, resetCount: Int) {
         let world = ShareGroupWorld(seed: seed)
         world.run()
-        return ProduceAndFetch.SimulationOutcome(
+        let outcome = ProduceAndFetch.SimulationOutcome(
             violations: world.violations, trace: world.trace, traceHash: world.hash, events: world.trace.count,
             simulatedSeconds: Double(world.now.nanoseconds) / 1e9)
+        return (outcome, world.resetCount)
     }
 
     var moment: Moment { Moment(now: now, wallClock: Timestamp(milliseconds: 1_700_000_000_000 + now.nanoseconds / 1_000_000)) }

@@ -99,6 +99,7 @@ extension ShareGroupWorld {
         }
         // Otherwise the operator gets an error.
         guard work.isReset, reply == ShareChange(code: .none) else { return }
+        if !work.starts.isEmpty, work.starts.allSatisfy({ work.codes[$0.key] == ErrorCode.none }) { resetCount += 1 }
         for (key, start) in work.starts where work.codes[key] == ErrorCode.none {
             let known = states.states[key]?.state.startOffset ?? -1
             if known < start ?? -1 { violate("\(key) was reset to \(start ?? -1), and is at \(known)") }
