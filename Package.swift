@@ -38,7 +38,7 @@ let rooms: [String: [String]] = [
     "Channel": ["WireProtocol", "Environment"],
     "Telemetry": ["ClusterImage", "Records", "Patterns", "Environment"],
     "Reactor": ["Environment", "CLinux", "CRevision"],
-    "Http": ["Reactor", "CLinux", "CEvent"],
+    "Http": ["Reactor", "CEvent"],
     "S3": ["Reactor", "Web", "Configuration", "COpenSsl"],
     "Client": ["Access", "Balance", "Channel", "Records"],
     "MartletClient": ["Client", "Reactor", "Security"],

@@ -35,7 +35,7 @@ final class HttpLoop {
     private static let responseGrace: Duration = .seconds(1)
 
     private let limits: HttpLimits
-    private let mailbox: HttpMailbox
+    private let mailbox: Mailbox
     private let handler: HttpServer.Handler
     private let clock = SystemClock()
     private var server: HttpServer?
@@ -50,7 +50,7 @@ final class HttpLoop {
 
     /// Takes ownership of `descriptor`, a listening socket. Fails if the system has no descriptor for the loop.
     init(
-        _ descriptor: Int32, _ limits: HttpLimits, _ mailbox: HttpMailbox, _ handler: @escaping HttpServer.Handler
+        _ descriptor: Int32, _ limits: HttpLimits, _ mailbox: Mailbox, _ handler: @escaping HttpServer.Handler
     ) throws(NetworkError) {
         let socket = Descriptor(descriptor)
         self.limits = limits
@@ -81,11 +81,12 @@ final class HttpLoop {
         unsafe evhttp_set_bevcb(http, { _, this in unsafe HttpLoop.of(this).accepted() }, this)
         unsafe evconnlistener_set_error_cb(listener) { listener, _ in unsafe HttpLoop.pauseAccepting(listener) }
         let wake = unsafe event_new(
-            base, mailbox.wake.raw, Int16(clamping: EV_READ | EV_PERSIST), { _, _, this in unsafe HttpLoop.of(this).runMessages() },
+            base, mailbox.wakeDescriptor.raw, Int16(clamping: EV_READ | EV_PERSIST),
+            { _, _, this in unsafe HttpLoop.of(this).runMessages() },
             this)
         unsafe timer = event_new(base, -1, 0, { _, _, this in unsafe HttpLoop.of(this).sweep() }, this)
         unsafe event_add(wake, nil)
-        unsafe event_base_dispatch(base)
+        if mailbox.runMessages() { unsafe event_base_dispatch(base) }
         let stopped = HttpResponse(status: 503, text: "the node has stopped")
         for exchange in Array(exchanges.values) { exchange.respond(stopped) }
         unsafe evhttp_free(http)
@@ -102,11 +103,7 @@ final class HttpLoop {
     }
 
     private func runMessages() {
-        guard let messages = mailbox.take() else {
-            unsafe event_base_loopbreak(base)
-            return
-        }
-        for message in messages { message() }
+        if !mailbox.runMessages() { unsafe event_base_loopbreak(base) }
     }
 
     // MARK: Connections

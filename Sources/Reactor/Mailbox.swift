@@ -1,13 +1,15 @@
-// Messages from any thread to one loop.
+// Work from any thread for one loop that polls descriptors: an event loop, or that of the HTTP server. Values for a reader that has
+// nothing else to wait for go through a `WaitingQueue`.
 //
 // Invariant: messages run in the order of the posts. A post wakes the loop only if it waits or is about to, so that a post to a
 // busy loop needs no system call.
 
 import Basics
 import CLinux
+package import Environment
 import Synchronization
 
-final class Mailbox: Sendable {
+package final class Mailbox: Sendable {
     /// An array of bare closures would allocate a wrapper for each.
     struct Message {
         let run: @Sendable () -> Void
@@ -22,11 +24,18 @@ final class Mailbox: Sendable {
 
     private let state = Mutex(State())
     /// Readable when there are messages. The loop watches it.
-    let wakeDescriptor: Descriptor
+    package let wakeDescriptor: Descriptor
     /// The number of wakes so far, for tests.
     let wakes = Atomic<Int>(0)
 
-    init(wakeDescriptor: Descriptor) { self.wakeDescriptor = wakeDescriptor }
+    package init() throws(NetworkError) {
+        let descriptor = martlet_wake_create()
+        guard descriptor >= 0 else { throw NetworkError(errno: -descriptor, "eventfd") }
+        wakeDescriptor = Descriptor(descriptor)
+    }
+
+    /// Adds a message, which the loop runs as soon as it can.
+    package func post(_ message: @escaping @Sendable () -> Void) { post(by: Instant(nanoseconds: .min), message) }
 
     /// Adds a message, which the loop runs at `deadline` or earlier. Any thread may call. Drops the message after `close`.
     func post(by deadline: Instant, _ message: @escaping @Sendable () -> Void) {
@@ -63,12 +72,26 @@ final class Mailbox: Sendable {
 
     func clearWake() { martlet_wake_clear(wakeDescriptor.raw) }
 
-    func close() {
+    /// Runs the messages for a loop that cannot say when it waits, so the next post wakes it. The loop calls this before its first
+    /// wait, and after each wake. Returns false after `close`.
+    package func runMessages() -> Bool {
+        clearWake()
+        let messages = state.withLock { state in
+            state.waitsUntil = .distantFuture
+            return state.isClosed ? nil : exchange(&state.messages, with: [])
+        }
+        for message in messages ?? [] { message.run() }
+        return messages != nil
+    }
+
+    /// Drops all messages, and wakes the loop. Any thread may call.
+    package func close() {
         let dropped = state.withLock { state in
             state.isClosed = true
             defer { state.messages = [] }
             return state.messages
         }
+        _ = martlet_wake(wakeDescriptor.raw)
         // Released without the lock, since the release of a message may post another one.
         _ = dropped.count
     }

@@ -68,19 +68,17 @@ package final class RealLoop: EventLoop, @unchecked Sendable {
     package init(
         index: Int, calls: any SystemCalls = LinuxCalls(), idleBytesMax: Int = 32 << 20
     ) throws(NetworkError) {
-        let wake = martlet_wake_create()
-        guard wake >= 0 else { throw NetworkError(errno: -wake, "eventfd") }
+        mailbox = try Mailbox()
         self.index = index
         self.calls = calls
         buffers = BufferPool(idleBytesMax: idleBytesMax)
-        mailbox = Mailbox(wakeDescriptor: Descriptor(wake))
         poller = try Poller()
         deferredPoller = try DeferredPoller(in: &poller)
         receiving = ReceiveBlock()
         now = clock.now
         unsafe ready = .allocate(capacity: Int(MARTLET_READY_MAX))
         let doorbell = Doorbell(mailbox)
-        _ = try poller.watch(wake, for: .reading, doorbell)
+        _ = try poller.watch(mailbox.wakeDescriptor.raw, for: .reading, doorbell)
     }
 
     deinit { unsafe ready.deallocate() }
