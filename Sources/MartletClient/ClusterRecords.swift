@@ -6,6 +6,7 @@
 import Basics
 import Bytes
 import Client
+import Reactor
 import Records
 
 /// A record that was read.

@@ -6,6 +6,7 @@
 
 import Basics
 import Client
+import Reactor
 import Environment
 import Records
 import Synchronization
@@ -140,7 +141,7 @@ public final class GroupMember: AsyncSequence, Sendable {
     private let cluster: Cluster
     private let consumer: Confined<GroupConsumer>
     /// Changes of the assignment go before records, so that the task learns of a change before it has read all fetched records.
-    private let inbox = Inbox<Item>()
+    private let inbox = WaitingQueue<Item, ClusterError>()
     /// The number of changes in the inbox.
     private let changeCount = Atomic<Int>(0)
 
@@ -227,7 +228,7 @@ public final class GroupMember: AsyncSequence, Sendable {
     }
 
     private func commit(
-        if mayCommit: @escaping @Sendable (GroupConsumer, Inbox<Item>) -> Bool
+        if mayCommit: @escaping @Sendable (GroupConsumer, WaitingQueue<Item, ClusterError>) -> Bool
     ) async throws(ClusterError) {
         try await cluster.loop.result { [consumer, inbox] (done: @escaping ResultHandler<Void>) in
             guard mayCommit(consumer.value, inbox) else { return done(.failure(GroupMember.lostPartitions)) }

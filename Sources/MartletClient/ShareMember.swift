@@ -5,6 +5,7 @@
 
 import Basics
 import Client
+import Reactor
 import Environment
 import Synchronization
 
@@ -76,7 +77,7 @@ public final class ShareMember: AsyncSequence, Sendable {
     private let cluster: Cluster
     private let consumer: Confined<ShareConsumer>
     private let acceptsFinished: Bool
-    private let inbox = Inbox<AcquiredRecords>()
+    private let inbox = WaitingQueue<AcquiredRecords, ClusterError>()
     /// Records of the last delivery that no loop has taken.
     private let unread = Mutex<ArraySlice<SharedRecord>>([])
 

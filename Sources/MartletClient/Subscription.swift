@@ -3,6 +3,7 @@
 
 import Basics
 import Client
+import Reactor
 import Synchronization
 
 /// A partition with the offset where reading begins, and the offset where it stops, if it does.
@@ -14,7 +15,7 @@ struct Assignment: Sendable {
 
 /// A consumer on the event loop and the queue of its records.
 final class Subscription: Sendable {
-    let inbox = Inbox<FetchedRecords>()
+    let inbox = WaitingQueue<FetchedRecords, ClusterError>()
     private let unfinished: Mutex<Set<TopicPartition>>
     private let stops: [TopicPartition: Offset]
     private let cluster: Cluster

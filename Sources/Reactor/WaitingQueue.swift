@@ -1,25 +1,83 @@
-// Brings values to a thread that has no event loop, and waits for them.
+// Brings values to one reader that has no event loop, and waits for them: a thread, or a task. Work for a loop that polls goes through
+// a `Mailbox`.
+//
+// The `async` side is in `MartletClient`, so that a node has no code that needs Swift's runtime for tasks.
 
 package import Basics
 import Synchronization
 
-/// Any thread may put; one takes.
-package final class WaitingQueue<Value: Sendable>: Sendable {
+/// Any thread may put; one reader takes.
+package final class WaitingQueue<Value: Sendable, Failure: Error>: Sendable {
+    private struct State {
+        var values: [Value] = []
+        /// What follows the last value: nil, or an error.
+        var end: Result<Value?, Failure>?
+        var waiter: (@Sendable () -> Void)?
+    }
+
     private let point = WaitPoint()
-    private let stored = Mutex<[Value]>([])
+    private let state = Mutex(State())
 
     package init() {}
 
     package func put(_ value: Value) {
-        stored.withLock { $0.append(value) }
+        state.withLock { $0.values.append(value) }
+        wake()
+    }
+
+    /// Inserts a value before the first one for which `canWait` returns true.
+    package func put(_ value: Value, before canWait: (Value) -> Bool) {
+        state.withLock { $0.values.insert(value, at: $0.values.firstIndex(where: canWait) ?? $0.values.endIndex) }
+        wake()
+    }
+
+    /// Ends the stream. `takeFirst` returns the remaining values, and then `error` if there is one. Later calls change nothing but the
+    /// values.
+    package func end(_ error: Failure? = nil, dropsRest: Bool = false) {
+        state.withLock { state in
+            if state.end == nil { state.end = error.map { .failure($0) } ?? .success(nil) }
+            if dropsRest { state.values = [] }
+        }
+        wake()
+    }
+
+    /// Removes the values for which `isUnwanted` returns true, and returns them.
+    package func remove(where isUnwanted: (Value) -> Bool) -> [Value] {
+        state.withLock { state in
+            let removed = state.values.filter(isUnwanted)
+            state.values.removeAll(where: isUnwanted)
+            return removed
+        }
+    }
+
+    package func contains(where predicate: (Value) -> Bool) -> Bool { state.withLock { $0.values.contains(where: predicate) } }
+
+    /// Makes the reader check the queue again.
+    package func wake() {
+        state.withLock { $0.waiter.take() }?()
         point.locked { point.wakeAll() }
     }
 
-    /// Waits for values and removes them in order.
-    package func takeAll() -> [Value] {
+    /// Calls `waiter` once: now if `takeFirst` has a result, or else at the next `wake`.
+    package func whenReady(_ waiter: @escaping @Sendable () -> Void) {
+        let isReady = state.withLock { state in
+            guard state.values.isEmpty, state.end == nil else { return true }
+            state.waiter = waiter
+            return false
+        }
+        if isReady { waiter() }
+    }
+
+    /// Removes and returns the first value, or returns the end of the stream. Nil if there is neither.
+    package func takeFirst() -> Result<Value?, Failure>? {
+        state.withLock { $0.values.isEmpty ? $0.end : .success($0.values.removeFirst()) }
+    }
+
+    /// Blocks the thread until there are values, and removes them in order. For a stream without an end.
+    package func takeAll() -> [Value] where Failure == Never {
         point.locked {
             while true {
-                let taken = stored.withLock { exchange(&$0, with: []) }
+                let taken = state.withLock { exchange(&$0.values, with: []) }
                 if !taken.isEmpty { return taken }
                 point.wait()
             }
@@ -30,7 +88,7 @@ package final class WaitingQueue<Value: Sendable>: Sendable {
 extension Confinement {
     /// Runs `body` inside the loop, and waits for the first value that it gives to its argument. Not for the thread of the loop.
     package func wait<Value: Sendable>(_ body: @escaping @Sendable (@escaping @Sendable (Value) -> Void) -> Void) -> Value {
-        let queue = WaitingQueue<Value>()
+        let queue = WaitingQueue<Value, Never>()
         post { body { queue.put($0) } }
         return queue.takeAll()[0]
     }

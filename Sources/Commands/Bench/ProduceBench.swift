@@ -24,7 +24,7 @@ final class ProduceBench {
         private let count: Int
         private let size: Int
         private let throughput: Int?
-        private let reports: WaitingQueue<Progress>
+        private let reports: WaitingQueue<Progress, Never>
         private let clock = SystemClock()
         private let start: Instant
         private let letters: ByteSlice
@@ -33,7 +33,9 @@ final class ProduceBench {
         private var times = LatencyCounts()
         private var error: ClientError?
 
-        init(_ producer: Producer, _ topic: String, count: Int, size: Int, throughput: Int?, _ reports: WaitingQueue<Progress>) {
+        init(
+            _ producer: Producer, _ topic: String, count: Int, size: Int, throughput: Int?, _ reports: WaitingQueue<Progress, Never>
+        ) {
             (self.producer, self.topic, self.count, self.size, self.throughput) = (producer, topic, count, size, throughput)
             self.reports = reports
             start = clock.now
@@ -99,7 +101,7 @@ final class ProduceBench {
     func run() throws {
         let (name, settings, count, size, throughput) = (topic, settings, count, size, throughput)
         let _: TopicInfo = try session.admin { $0.topic(name, completion: $1) }
-        let reports = WaitingQueue<Progress>()
+        let reports = WaitingQueue<Progress, Never>()
         let clock = SystemClock()
         let start = clock.now
         _ = session.make { client in

@@ -26,7 +26,7 @@ final class GroupConsumeJob {
     private let stopsAtEnd: Bool
     private let printer: RecordPrinter
     private let session: Session
-    private let events = WaitingQueue<Event>()
+    private let events = WaitingQueue<Event, Never>()
     private var consumer: Confined<GroupConsumer>?
     private var unfinished: Set<TopicPartition> = []
     private var hasAssignment = false

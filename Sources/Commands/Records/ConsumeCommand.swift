@@ -101,7 +101,7 @@ private final class ConsumeJob {
     private let printer: RecordPrinter
     private let settings: ConsumerSettings
     private let session: Session
-    private let events = WaitingQueue<Event>()
+    private let events = WaitingQueue<Event, Never>()
     private var stops: [TopicPartition: Offset] = [:]
     private var unfinished: Set<TopicPartition> = []
     private var printed = 0

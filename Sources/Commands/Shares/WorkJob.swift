@@ -46,7 +46,7 @@ final class WorkJob {
     private let timeLimit: Duration
     private let idleTime: Duration?
     private let printer: RecordPrinter
-    private let events = WaitingQueue<Event>()
+    private let events = WaitingQueue<Event, Never>()
     private var consumer: Confined<ShareConsumer>?
     private var waiting: [Job] = []
     private var running: [Int: Job] = [:]

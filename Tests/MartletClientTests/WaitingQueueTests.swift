@@ -1,9 +1,10 @@
 import MartletClient
+import Reactor
 import Synchronization
 import Testing
 
 /// The promises of the queue between the event loop and the reading task.
-@Suite struct InboxTests {
+@Suite struct WaitingQueueTests {
     /// Runs tasks only inside `run`.
     private final class StepByStep: TaskExecutor {
         private let jobs = Mutex<[UnownedJob]>([])
@@ -24,7 +25,7 @@ import Testing
 
     @Test func `what was taken out again before its reader woke does not end the reading`() async throws {
         let steps = StepByStep()
-        let inbox = Inbox<Int>()
+        let inbox = WaitingQueue<Int, ClusterError>()
         let reader = Task(executorPreference: steps) { try await inbox.next() }
         steps.run()
         inbox.put(1)
