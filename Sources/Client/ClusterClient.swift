@@ -103,6 +103,17 @@ package final class ClusterClient {
     }
 }
 
+/// The client as other threads hold it: commands, the console and `MartletClient`. Any thread may call.
+extension Confined<ClusterClient> {
+    /// Makes a client on the first loop of `environment`. It does not use the loop before the first request.
+    package init(_ environment: Environment, _ settings: ClientSettings) {
+        self.init(ClusterClient(environment, on: environment.loops[0], settings), to: environment.loops[0])
+    }
+
+    /// Closes all connections. Requests in flight fail.
+    package func close() { confinement.post { value.close() } }
+}
+
 /// One request, over as many connections as necessary.
 final class RequestAttempt<Request: RequestMessage> {
     private let client: ClusterClient

@@ -52,41 +52,23 @@ public final class Cluster: Sendable {
     public init(
         bootstrap: String, clientId: String = "martlet", timeout: Duration = .seconds(10), security: [String: String] = [:]
     ) async throws(ClusterError) {
-        let addresses: [SocketAddress]
-        do throws(AddressError) {
-            addresses = try ClientSettings.addresses(bootstrap)
-        } catch {
-            throw ClusterError("\(error)")
-        }
-        var settings = ClientSettings(bootstrap: addresses)
-        settings.channel.clientId = clientId
-        let real: RealEnvironment
-        do throws(NetworkError) {
+        do {
+            var settings = ClientSettings(bootstrap: try ClientSettings.addresses(bootstrap))
+            settings.channel.clientId = clientId
             real = try RealEnvironment.make(loopCount: 1, poolThreads: 1)
-        } catch {
-            throw ClusterError("\(error)")
-        }
-        let environment: Environment
-        do throws(SecurityError) {
-            environment = try SecurityProperties.secured(real.environment, security)
+            client = Confined(try SecurityProperties.secured(real.environment, security), settings)
         } catch {
             throw ClusterError("\(error)")
         }
         real.start()
-        let loop = environment.loops[0]
-        client = await loop.value { [settings] done in done(Confined(ClusterClient(environment, on: loop, settings), to: loop)) }
-        self.real = real
-        self.loop = loop
+        loop = real.environment.loops[0]
         self.timeout = timeout
     }
 
     deinit { real.stop() }
 
     /// Closes all connections. Requests in flight fail.
-    public func close() {
-        let client = client
-        loop.post { client.value.close() }
-    }
+    public func close() { client.close() }
 
     /// Runs `body` inside the event loop and returns the result that `body` passes to its last argument.
     func request<Value: Sendable>(

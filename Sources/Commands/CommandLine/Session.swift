@@ -78,18 +78,14 @@ final class Session: WaitingClient {
         }
         real = try RealEnvironment.make(loopCount: 1, poolThreads: 1)
         real.start()
-        let environment: Environment
+        loop = real.environment.loops[0]
         do throws(SecurityError) {
-            environment = try SecurityProperties.secured(real.environment, properties)
+            client = Confined(try SecurityProperties.secured(real.environment, properties), settings)
         } catch {
             throw UsageError(description: "\(error)")
         }
-        let loop = environment.loops[0]
-        self.loop = loop
-        let client = loop.make { [settings] in ClusterClient(environment, on: loop, settings) }
-        self.client = client
         let advice = ConnectionAdvice(properties, bootstrap: settings.bootstrap)
-        notice = isQuiet ? nil : loop.make { ConnectionNotice(client.value, advice) }
+        notice = isQuiet ? nil : loop.make { [client] in ConnectionNotice(client.value, advice) }
     }
 
     /// Runs `body` inside the event loop and waits for the value that it passes to its last argument.

@@ -26,14 +26,12 @@ final class Person: WaitingClient {
         var network = environment.network
         if let encryption = entry.encryption { network = SecureNetwork(network, server: nil, client: encryption) }
         if let account { network = LoginNetwork(network, account) }
-        let own = environment.replacing(network: network)
         var settings = ClientSettings(bootstrap: [entry.address])
         settings.replacedAddresses = [entry.announced: entry.address]
         settings.channel.clientId = "martlet-console"
         settings.channel.softwareName = "martlet-console"
         settings.channel.softwareVersion = programVersion
-        let loop = environment.loops[0]
-        client = loop.make { [settings] in ClusterClient(own, on: loop, settings) }
+        client = Confined(environment.replacing(network: network), settings)
         self.environment = environment
     }
 
@@ -56,10 +54,7 @@ final class Person: WaitingClient {
         return failure
     }
 
-    func leave() {
-        let client = client
-        client.confinement.post { client.value.close() }
-    }
+    func leave() { client.close() }
 }
 
 /// Random texts that nobody can guess.
