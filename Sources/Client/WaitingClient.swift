@@ -30,7 +30,7 @@ extension WaitingClient {
     ) throws(ClientError) -> Value { try result(body).get() }
 
     /// Makes a client of the coordinator of a group, or of a transactional id. Its connections stay until it is closed.
-    package func link(to key: String, _ kind: CoordinatorClient.Kind = .group) -> Confined<CoordinatorClient> {
+    package func coordinator(of key: String, _ kind: CoordinatorClient.Kind = .group) -> Confined<CoordinatorClient> {
         call { client, done in done(Confined(CoordinatorClient(client, key: key, kind), to: client.loop)) }
     }
 

@@ -40,14 +40,14 @@ extension Admin {
     /// are left out. If the coordinator does not know a topic yet, the request is repeated: the result "no committed offset"
     /// would reset the reader. `member` is a member with the protocol `consumer`; the coordinator checks its epoch.
     package func fetchOffsets(
-        _ link: CoordinatorClient, partitions: [TopicPartition]?, requireStable: Bool = false,
+        _ coordinator: CoordinatorClient, partitions: [TopicPartition]?, requireStable: Bool = false,
         member: MemberIdentity? = nil,
         completion: @escaping ResultHandler<[CommittedOffset]>
     ) {
         let topics = partitions.map { byTopic($0) }
         withIds(of: topics?.map(\.topic) ?? []) {
             let request = OffsetFetchRequest {
-                $0.groupId = link.key
+                $0.groupId = coordinator.key
                 $0.topics = topics?.map { topic in
                     OffsetFetchRequest.OffsetFetchRequestTopic {
                         $0.name = topic.topic
@@ -57,7 +57,7 @@ extension Admin {
                 $0.requireStable = requireStable
                 $0.groups = [
                     FetchGroup {
-                        $0.groupId = link.key
+                        $0.groupId = coordinator.key
                         $0.memberId = member?.memberId
                         $0.memberEpoch = member?.generation ?? -1
                         $0.topics = topics?.map { topic in
@@ -70,11 +70,11 @@ extension Admin {
                     }
                 ]
             }
-            link.send(request, deadline: deadline, code: Self.code) { result in
+            coordinator.send(request, deadline: deadline, code: Self.code) { result in
                 switch result {
                 case .failure(let error): completion(.failure(error))
                 case .success(let response):
-                    resolveNames(response) { handleOffsets(response, link, partitions, requireStable, member, completion) }
+                    resolveNames(response) { handleOffsets(response, coordinator, partitions, requireStable, member, completion) }
                 }
             }
         }
@@ -99,12 +99,12 @@ extension Admin {
     }
 
     private func handleOffsets(
-        _ response: OffsetFetchResponse, _ link: CoordinatorClient, _ partitions: [TopicPartition]?, _ requireStable: Bool,
+        _ response: OffsetFetchResponse, _ coordinator: CoordinatorClient, _ partitions: [TopicPartition]?, _ requireStable: Bool,
         _ member: MemberIdentity?,
         _ completion: @escaping ResultHandler<[CommittedOffset]>
     ) {
         let code = Self.code(response)
-        guard !code.isError else { return completion(.failure(.refused(code, "group '\(link.key)'", nil))) }
+        guard !code.isError else { return completion(.failure(.refused(code, "group '\(coordinator.key)'", nil))) }
         let rows = rows(response)
         let missing: Set<ErrorCode> = [.unknownTopicOrPartition, .unknownTopicId]
         let isMissing = partitions != nil && rows.contains { missing.contains($0.code) }
@@ -112,7 +112,7 @@ extension Admin {
         if isMissing || rows.contains(where: { $0.code == .unstableOffsetCommit }) {
             let again = {
                 fetchOffsets(
-                    link, partitions: partitions, requireStable: requireStable, member: member,
+                    coordinator, partitions: partitions, requireStable: requireStable, member: member,
                     completion: completion)
             }
             _ = client.loop.schedule(at: client.loop.now + .milliseconds(100)) {
@@ -122,7 +122,7 @@ extension Admin {
             return
         }
         if let refused = rows.first(where: { $0.code.isError && !missing.contains($0.code) }) {
-            return completion(.failure(.refused(refused.code, "group '\(link.key)', \(refused.found.partition)", nil)))
+            return completion(.failure(.refused(refused.code, "group '\(coordinator.key)', \(refused.found.partition)", nil)))
         }
         completion(
             .success(
@@ -160,7 +160,7 @@ extension Admin {
 
     /// Commits offsets for `member`. Without a member, the group must be empty. `isDue` is checked before each attempt.
     package func commitOffsets(
-        _ link: CoordinatorClient, _ offsets: [OffsetToCommit], member: MemberIdentity? = nil,
+        _ coordinator: CoordinatorClient, _ offsets: [OffsetToCommit], member: MemberIdentity? = nil,
         while isDue: @escaping () -> Bool = { true },
         completion: @escaping ResultHandler<[OffsetOutcome]>
     ) {
@@ -168,7 +168,7 @@ extension Admin {
         let topics = byTopic(Array(byPartition.keys))
         withIds(of: topics.map(\.topic)) {
             let request = OffsetCommitRequest {
-                $0.groupId = link.key
+                $0.groupId = coordinator.key
                 $0.memberId = member?.memberId ?? ""
                 $0.generationIdOrMemberEpoch = member?.generation ?? -1
                 $0.groupInstanceId = member?.instanceId
@@ -186,7 +186,7 @@ extension Admin {
                     }
                 }
             }
-            link.send(request, while: isDue, deadline: deadline, code: { Self.code($0) }) { result in
+            coordinator.send(request, while: isDue, deadline: deadline, code: { Self.code($0) }) { result in
                 completion(result.map { Self.outcomes($0, client) })
             }
         }
@@ -208,10 +208,10 @@ extension Admin {
 
     /// Deletes the committed offsets of partitions that no member reads (KIP-496).
     package func deleteOffsets(
-        _ link: CoordinatorClient, _ partitions: [TopicPartition], completion: @escaping ResultHandler<[OffsetOutcome]>
+        _ coordinator: CoordinatorClient, _ partitions: [TopicPartition], completion: @escaping ResultHandler<[OffsetOutcome]>
     ) {
         let request = OffsetDeleteRequest {
-            $0.groupId = link.key
+            $0.groupId = coordinator.key
             $0.topics = byTopic(partitions).map { topic in
                 OffsetDeleteRequest.OffsetDeleteRequestTopic {
                     $0.name = topic.topic
@@ -221,8 +221,8 @@ extension Admin {
                 }
             }
         }
-        send(request, over: link, code: \.errorCode, completion: completion) { response throws(ClientError) in
-            try response.errorCode.check("group '\(link.key)'")
+        send(request, over: coordinator, code: \.errorCode, completion: completion) { response throws(ClientError) in
+            try response.errorCode.check("group '\(coordinator.key)'")
             return response.topics.flatMap { topic in
                 topic.partitions.map { OffsetOutcome(partition: TopicPartition(topic.name, $0.partitionIndex), code: $0.errorCode) }
             }

@@ -70,29 +70,29 @@ extension Admin {
     }
 
     /// Returns a group with its members, for all group protocols.
-    package func describeGroup(_ link: CoordinatorClient, completion: @escaping ResultHandler<DescribedGroup>) {
-        let request = ConsumerGroupDescribeRequest { $0.groupIds = [link.key] }
+    package func describeGroup(_ coordinator: CoordinatorClient, completion: @escaping ResultHandler<DescribedGroup>) {
+        let request = ConsumerGroupDescribeRequest { $0.groupIds = [coordinator.key] }
         let code: (ConsumerGroupDescribeResponse) -> ErrorCode = { $0.groups.first?.errorCode ?? .none }
-        link.send(request, deadline: deadline, code: code) { result in
+        coordinator.send(request, deadline: deadline, code: code) { result in
             if case .success(let response) = result, let group = response.groups.first, !group.errorCode.isError {
                 return completion(.success(DescribedGroup(group)))
             }
             // The group uses the classic protocol, or the broker does not support KIP-848.
-            describeClassicGroup(link, completion: completion)
+            describeClassicGroup(coordinator, completion: completion)
         }
     }
 
-    private func describeClassicGroup(_ link: CoordinatorClient, completion: @escaping ResultHandler<DescribedGroup>) {
-        let request = DescribeGroupsRequest { $0.groups = [link.key] }
+    private func describeClassicGroup(_ coordinator: CoordinatorClient, completion: @escaping ResultHandler<DescribedGroup>) {
+        let request = DescribeGroupsRequest { $0.groups = [coordinator.key] }
         let code: (DescribeGroupsResponse) -> ErrorCode = { $0.groups.first?.errorCode ?? .none }
-        link.send(request, deadline: deadline, code: code) { result in
+        coordinator.send(request, deadline: deadline, code: code) { result in
             if case .success(let response) = result, response.groups.first.map(isMissing) ?? false {
-                return describeShareGroup(link) { found in
+                return describeShareGroup(coordinator) { found in
                     if case .success = found { return completion(found) }
-                    describeStreamsGroup(link) { completion($0 ?? describedClassic(result, link)) }
+                    describeStreamsGroup(coordinator) { completion($0 ?? describedClassic(result, coordinator)) }
                 }
             }
-            completion(describedClassic(result, link))
+            completion(describedClassic(result, coordinator))
         }
     }
 
@@ -102,20 +102,20 @@ extension Admin {
     }
 
     private func describedClassic(
-        _ result: Result<DescribeGroupsResponse, ClientError>, _ link: CoordinatorClient
+        _ result: Result<DescribeGroupsResponse, ClientError>, _ coordinator: CoordinatorClient
     ) -> Result<DescribedGroup, ClientError> {
         result.reading { response throws(ClientError) in
-            guard let group = response.groups.first else { throw .refused(.groupIdNotFound, "group '\(link.key)'", nil) }
-            try group.errorCode.check("group '\(link.key)'", group.errorMessage)
+            guard let group = response.groups.first else { throw .refused(.groupIdNotFound, "group '\(coordinator.key)'", nil) }
+            try group.errorCode.check("group '\(coordinator.key)'", group.errorMessage)
             return DescribedGroup(group)
         }
     }
 
     /// Deletes an empty group with its offsets.
-    package func deleteGroup(_ link: CoordinatorClient, completion: @escaping ResultHandler<Void>) {
-        let request = DeleteGroupsRequest { $0.groupsNames = [link.key] }
-        send(request, over: link, code: \.results.first?.errorCode, completion: completion) { response throws(ClientError) in
-            if let item = response.results.first { try item.errorCode.check("group '\(link.key)'", item.errorMessage) }
+    package func deleteGroup(_ coordinator: CoordinatorClient, completion: @escaping ResultHandler<Void>) {
+        let request = DeleteGroupsRequest { $0.groupsNames = [coordinator.key] }
+        send(request, over: coordinator, code: \.results.first?.errorCode, completion: completion) { response throws(ClientError) in
+            if let item = response.results.first { try item.errorCode.check("group '\(coordinator.key)'", item.errorMessage) }
         }
     }
 }

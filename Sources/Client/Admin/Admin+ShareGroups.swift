@@ -14,28 +14,28 @@ package struct ShareOffset: Hashable, Sendable {
 
 extension Admin {
     /// Returns a share group with its members.
-    package func describeShareGroup(_ link: CoordinatorClient, completion: @escaping ResultHandler<DescribedGroup>) {
-        let request = ShareGroupDescribeRequest { $0.groupIds = [link.key] }
-        send(request, over: link, code: \.groups.first?.errorCode, completion: completion) { response throws(ClientError) in
-            guard let group = response.groups.first else { throw .refused(.groupIdNotFound, "group '\(link.key)'", nil) }
-            try group.errorCode.check("group '\(link.key)'", group.errorMessage)
+    package func describeShareGroup(_ coordinator: CoordinatorClient, completion: @escaping ResultHandler<DescribedGroup>) {
+        let request = ShareGroupDescribeRequest { $0.groupIds = [coordinator.key] }
+        send(request, over: coordinator, code: \.groups.first?.errorCode, completion: completion) { response throws(ClientError) in
+            guard let group = response.groups.first else { throw .refused(.groupIdNotFound, "group '\(coordinator.key)'", nil) }
+            try group.errorCode.check("group '\(coordinator.key)'", group.errorMessage)
             return DescribedGroup(group)
         }
     }
 
     /// Returns how far a share group has come, in all partitions that it reads.
-    package func shareOffsets(_ link: CoordinatorClient, completion: @escaping ResultHandler<[ShareOffset]>) {
+    package func shareOffsets(_ coordinator: CoordinatorClient, completion: @escaping ResultHandler<[ShareOffset]>) {
         let request = DescribeShareGroupOffsetsRequest {
             $0.groups = [
                 DescribeShareGroupOffsetsRequest.DescribeShareGroupOffsetsRequestGroup {
-                    $0.groupId = link.key
+                    $0.groupId = coordinator.key
                     $0.topics = nil
                 }
             ]
         }
-        send(request, over: link, code: \.groups.first?.errorCode, completion: completion) { response throws(ClientError) in
+        send(request, over: coordinator, code: \.groups.first?.errorCode, completion: completion) { response throws(ClientError) in
             guard let group = response.groups.first else { return [] }
-            try group.errorCode.check("group '\(link.key)'", group.errorMessage)
+            try group.errorCode.check("group '\(coordinator.key)'", group.errorMessage)
             var rows: [ShareOffset] = []
             for topic in group.topics {
                 for found in topic.partitions {
@@ -52,10 +52,11 @@ extension Admin {
 
     /// Sets the offsets where a share group without members continues. It gets all records from there on, also finished ones.
     package func alterShareOffsets(
-        _ link: CoordinatorClient, _ offsets: [(TopicPartition, Offset)], completion: @escaping ResultHandler<[OffsetOutcome]>
+        _ coordinator: CoordinatorClient, _ offsets: [(TopicPartition, Offset)],
+        completion: @escaping ResultHandler<[OffsetOutcome]>
     ) {
         let request = AlterShareGroupOffsetsRequest {
-            $0.groupId = link.key
+            $0.groupId = coordinator.key
             $0.topics = byTopic(offsets).map { topic in
                 AlterShareGroupOffsetsRequest.AlterShareGroupOffsetsRequestTopic {
                     $0.topicName = topic.name
@@ -68,8 +69,8 @@ extension Admin {
                 }
             }
         }
-        send(request, over: link, code: \.errorCode, completion: completion) { response throws(ClientError) in
-            try response.errorCode.check("group '\(link.key)'", response.errorMessage)
+        send(request, over: coordinator, code: \.errorCode, completion: completion) { response throws(ClientError) in
+            try response.errorCode.check("group '\(coordinator.key)'", response.errorMessage)
             return response.responses.flatMap { topic in
                 topic.partitions.map {
                     OffsetOutcome(partition: TopicPartition(topic.topicName, $0.partitionIndex), code: $0.errorCode)
@@ -79,15 +80,17 @@ extension Admin {
     }
 
     /// Deletes the offsets of topics from a share group without members.
-    package func deleteShareOffsets(_ link: CoordinatorClient, topics: [String], completion: @escaping ResultHandler<[Outcome]>) {
+    package func deleteShareOffsets(
+        _ coordinator: CoordinatorClient, topics: [String], completion: @escaping ResultHandler<[Outcome]>
+    ) {
         let request = DeleteShareGroupOffsetsRequest {
-            $0.groupId = link.key
+            $0.groupId = coordinator.key
             $0.topics = topics.map { name in
                 DeleteShareGroupOffsetsRequest.DeleteShareGroupOffsetsRequestTopic { $0.topicName = name }
             }
         }
-        send(request, over: link, code: \.errorCode, completion: completion) { response throws(ClientError) in
-            try response.errorCode.check("group '\(link.key)'", response.errorMessage)
+        send(request, over: coordinator, code: \.errorCode, completion: completion) { response throws(ClientError) in
+            try response.errorCode.check("group '\(coordinator.key)'", response.errorMessage)
             return response.responses.map { Outcome(topic: $0.topicName, $0.errorCode, $0.errorMessage) }
         }
     }

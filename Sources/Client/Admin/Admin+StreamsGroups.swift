@@ -30,14 +30,16 @@ package struct DescribedTasks: Hashable, Sendable {
 
 extension Admin {
     /// Returns a streams group with its members; nil if there is no such group, or the broker knows none.
-    func describeStreamsGroup(_ link: CoordinatorClient, completion: @escaping (Result<DescribedGroup, ClientError>?) -> Void) {
-        let request = StreamsGroupDescribeRequest { $0.groupIds = [link.key] }
+    func describeStreamsGroup(
+        _ coordinator: CoordinatorClient, completion: @escaping (Result<DescribedGroup, ClientError>?) -> Void
+    ) {
+        let request = StreamsGroupDescribeRequest { $0.groupIds = [coordinator.key] }
         let code: (StreamsGroupDescribeResponse) -> ErrorCode = { $0.groups.first?.errorCode ?? .none }
-        link.send(request, deadline: deadline, code: code) { result in
+        coordinator.send(request, deadline: deadline, code: code) { result in
             guard case .success(let response) = result, let group = response.groups.first,
                 group.errorCode != .groupIdNotFound, group.errorCode != .unsupportedVersion
             else { return completion(nil) }
-            let error = Self.error(group.errorCode, "group '\(link.key)'", group.errorMessage)
+            let error = Self.error(group.errorCode, "group '\(coordinator.key)'", group.errorMessage)
             completion(error.map { .failure($0) } ?? .success(DescribedGroup(group)))
         }
     }

@@ -52,12 +52,12 @@ extension Admin {
         }
     }
 
-    /// Describes the transactional id that `link` leads to.
-    package func describeTransaction(_ link: CoordinatorClient, completion: @escaping ResultHandler<DescribedTransaction>) {
-        let request = DescribeTransactionsRequest { $0.transactionalIds = [link.key] }
-        send(request, over: link, code: \.transactionStates.first?.errorCode, completion: completion) {
+    /// Describes the transactional id of `coordinator`.
+    package func describeTransaction(_ coordinator: CoordinatorClient, completion: @escaping ResultHandler<DescribedTransaction>) {
+        let request = DescribeTransactionsRequest { $0.transactionalIds = [coordinator.key] }
+        send(request, over: coordinator, code: \.transactionStates.first?.errorCode, completion: completion) {
             response throws(ClientError) in
-            let subject = "transactional id '\(link.key)'"
+            let subject = "transactional id '\(coordinator.key)'"
             guard let state = response.transactionStates.first else { throw .refused(.unknownServerError, subject, nil) }
             try state.errorCode.check(subject)
             return DescribedTransaction(
@@ -68,16 +68,16 @@ extension Admin {
         }
     }
 
-    /// Aborts the open transaction of the id that `link` leads to, by a new producer that takes its place.
-    package func fenceProducer(_ link: CoordinatorClient, completion: @escaping ResultHandler<Void>) {
+    /// Aborts the open transaction of the id of `coordinator`, by a new producer that takes its place.
+    package func fenceProducer(_ coordinator: CoordinatorClient, completion: @escaping ResultHandler<Void>) {
         let request = InitProducerIdRequest {
-            $0.transactionalId = link.key
+            $0.transactionalId = coordinator.key
             $0.transactionTimeoutMs = 1
         }
-        send(request, over: link, code: \.errorCode, completion: completion) { response throws(ClientError) in
+        send(request, over: coordinator, code: \.errorCode, completion: completion) { response throws(ClientError) in
             // The coordinator has begun to abort the transaction.
             if response.errorCode == .concurrentTransactions { return }
-            try response.errorCode.check("transactional id '\(link.key)'")
+            try response.errorCode.check("transactional id '\(coordinator.key)'")
         }
     }
 

@@ -61,10 +61,10 @@ package struct Admin {
     /// Sends a request to a coordinator, and passes what `read` makes of the response to `completion`. `code` returns the error of the
     /// whole response, which says whether the coordinator has moved.
     func send<Request: RequestMessage, Value>(
-        _ request: Request, over link: CoordinatorClient, code: @escaping (Request.Response) -> ErrorCode?,
+        _ request: Request, over coordinator: CoordinatorClient, code: @escaping (Request.Response) -> ErrorCode?,
         completion: @escaping ResultHandler<Value>, read: @escaping (Request.Response) throws(ClientError) -> Value
     ) {
-        link.send(request, deadline: deadline, code: { code($0) ?? .none }) { completion($0.reading(read)) }
+        coordinator.send(request, deadline: deadline, code: { code($0) ?? .none }) { completion($0.reading(read)) }
     }
 
     /// Calls `body` with new metadata of the brokers and `topics`. If there are none, `completion` gets the error.

@@ -84,10 +84,10 @@ package struct DeadLetterTopic: Sendable {
         let info: TopicInfo = try client.ask { $0.topic(name, completion: $1) }
         let all = info.topicPartitions
         let offsets = try client.offsetsByPartition(all.with([.start, .end]), readsCommitted: true)
-        let link = client.link(to: RedriveGroup.name(of: name))
-        defer { link.close() }
+        let coordinator = client.coordinator(of: RedriveGroup.name(of: name))
+        defer { coordinator.close() }
         let committed: [CommittedOffset] = try client.ask {
-            $0.fetchOffsets(link.value, partitions: nil, requireStable: true, completion: $1)
+            $0.fetchOffsets(coordinator.value, partitions: nil, requireStable: true, completion: $1)
         }
         partitions = all.map { partition in
             func offset(_ spec: OffsetSpec) -> Offset { offsets[partition]?[spec] ?? .zero }

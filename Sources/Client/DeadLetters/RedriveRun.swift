@@ -132,11 +132,11 @@ private struct RedrivenRecord: Sendable {
 private struct RedriveWriter {
     private let client: any WaitingClient
     private let producer: Confined<Producer>
-    private let link: Confined<CoordinatorClient>
+    private let coordinator: Confined<CoordinatorClient>
 
     init(_ client: any WaitingClient, _ topic: DeadLetterTopic) throws(ClientError) {
         self.client = client
-        link = client.link(to: topic.redriveGroup)
+        coordinator = client.coordinator(of: topic.redriveGroup)
         var settings = ProducerSettings()
         settings.transactionalId = topic.redriveGroup
         settings.bufferBytes = .max
@@ -150,20 +150,20 @@ private struct RedriveWriter {
     }
 
     func close() {
-        link.close()
+        coordinator.close()
         producer.confinement.post { [producer] in producer.value.close() }
     }
 
     /// Writes the records with the marks of their dead letters. Returns where the last one lies.
     func write(_ records: [RedrivenRecord], _ letters: DeadLetterTopic.Partition) throws(ClientError) -> Delivery? {
-        let (producer, link) = (producer, link)
+        let (producer, coordinator) = (producer, coordinator)
         let result: Result<Delivery?, ClientError> = client.result { admin, done in
             var last: Delivery?
             for record in records {
                 producer.value.send(record.record, to: record.topic) { result in last = (try? result.get()) ?? last }
             }
             producer.value.addOffsets(
-                [letters.partition: letters.redriven], metadata: letters.marks, of: link.value, member: nil,
+                [letters.partition: letters.redriven], metadata: letters.marks, of: coordinator.value, member: nil,
                 deadline: admin.deadline
             ) { result in
                 if case .failure(let error) = result { return done(.failure(error)) }

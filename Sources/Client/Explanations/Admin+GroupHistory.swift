@@ -64,11 +64,11 @@ extension Admin {
     }
 
     /// Returns the recent history of a group from its coordinator. Coordinators of Apache Kafka return an error.
-    package func groupHistory(_ link: CoordinatorClient, completion: @escaping ResultHandler<GroupHistory>) {
-        let request = DescribeConfigsRequest([(DescribeConfigsRequest.groupHistoryType, link.key)])
-        send(request, over: link, code: \.results.first?.errorCode, completion: completion) { response throws(ClientError) in
+    package func groupHistory(_ coordinator: CoordinatorClient, completion: @escaping ResultHandler<GroupHistory>) {
+        let request = DescribeConfigsRequest([(DescribeConfigsRequest.groupHistoryType, coordinator.key)])
+        send(request, over: coordinator, code: \.results.first?.errorCode, completion: completion) { response throws(ClientError) in
             let item = response.results.first
-            try (item?.errorCode ?? .unknownServerError).check("history of group '\(link.key)'", item?.errorMessage)
+            try (item?.errorCode ?? .unknownServerError).check("history of group '\(coordinator.key)'", item?.errorMessage)
             return GroupHistory(item?.configs ?? [])
         }
     }

@@ -12,7 +12,7 @@ final class ClassicMembership: Membership {
     static let protocolType = "consumer"
 
     let client: ClusterClient
-    let link: CoordinatorClient
+    let coordinator: CoordinatorClient
     let settings: GroupConsumerSettings
     weak var owner: (any MembershipOwner)?
     private(set) var identity: MemberIdentity
@@ -43,9 +43,9 @@ final class ClassicMembership: Membership {
         var hasUnassigned = false
     }
 
-    init(_ client: ClusterClient, _ link: CoordinatorClient, _ settings: GroupConsumerSettings) {
+    init(_ client: ClusterClient, _ coordinator: CoordinatorClient, _ settings: GroupConsumerSettings) {
         self.client = client
-        self.link = link
+        self.coordinator = coordinator
         self.settings = settings
         identity = MemberIdentity(memberId: "", generation: -1, instanceId: settings.instanceId)
         lastResponse = client.loop.now
@@ -104,7 +104,7 @@ final class ClassicMembership: Membership {
             $0.reason = reason
         }
         let responseTimeout = settings.rebalanceTimeout + .seconds(5)
-        link.send(request, timeout: responseTimeout, deadline: .distantFuture, code: \.errorCode) { [weak self] result in
+        coordinator.send(request, timeout: responseTimeout, deadline: .distantFuture, code: \.errorCode) { [weak self] result in
             guard let self, attempt == self.attempt, !hasLeft else { return }
             switch result {
             case .success(let response): handleJoin(response)
@@ -158,7 +158,7 @@ final class ClassicMembership: Membership {
         }
         let attempt = attempt
         let responseTimeout = settings.rebalanceTimeout + .seconds(5)
-        link.send(request, timeout: responseTimeout, deadline: .distantFuture, code: \.errorCode) { [weak self] result in
+        coordinator.send(request, timeout: responseTimeout, deadline: .distantFuture, code: \.errorCode) { [weak self] result in
             guard let self, attempt == self.attempt, !hasLeft else { return }
             switch result {
             case .success(let response): handleSync(response, leadership)
@@ -260,7 +260,7 @@ final class ClassicMembership: Membership {
             $0.groupInstanceId = settings.instanceId
         }
         let attempt = attempt
-        link.send(request, deadline: lastResponse + settings.sessionTimeout, code: \.errorCode) { [weak self] result in
+        coordinator.send(request, deadline: lastResponse + settings.sessionTimeout, code: \.errorCode) { [weak self] result in
             guard let self, attempt == self.attempt, sendsHeartbeats else { return }
             switch result {
             case .success(let response) where response.errorCode.isError: handleError(response.errorCode, memberId: nil)
@@ -294,6 +294,6 @@ final class ClassicMembership: Membership {
                 }
             ]
         }
-        link.send(request, deadline: deadline, code: \.errorCode) { _ in completion() }
+        coordinator.send(request, deadline: deadline, code: \.errorCode) { _ in completion() }
     }
 }

@@ -24,16 +24,16 @@ final class ConsumerProtocolMembership: Membership {
     }
 
     private let client: ClusterClient
-    private let link: CoordinatorClient
+    private let coordinator: CoordinatorClient
     private let settings: GroupConsumerSettings
     weak var owner: (any MembershipOwner)?
     private(set) var identity: MemberIdentity
     private var state = State.active(Session())
     private var interval = Duration.seconds(5)
 
-    init(_ client: ClusterClient, _ link: CoordinatorClient, _ settings: GroupConsumerSettings) {
+    init(_ client: ClusterClient, _ coordinator: CoordinatorClient, _ settings: GroupConsumerSettings) {
         self.client = client
-        self.link = link
+        self.coordinator = coordinator
         self.settings = settings
         var random = RandomSourceGenerator(client.environment.random)
         identity = MemberIdentity(
@@ -83,7 +83,7 @@ final class ConsumerProtocolMembership: Membership {
             session.heartbeat = .inFlight(.full, next: next)
             return self.request(.full, session)
         }
-        link.send(
+        coordinator.send(
             request, repetition: repetition, deadline: loop.now + settings.sessionTimeout, code: \.errorCode
         ) { [weak self] result in
             guard let self, isCurrent(session) else { return }
@@ -249,6 +249,6 @@ final class ConsumerProtocolMembership: Membership {
                 ? ConsumerProtocolMembership.leaveEpoch : ConsumerProtocolMembership.temporaryLeaveEpoch
             $0.instanceId = settings.instanceId
         }
-        link.send(request, deadline: deadline, code: \.errorCode) { _ in completion() }
+        coordinator.send(request, deadline: deadline, code: \.errorCode) { _ in completion() }
     }
 }

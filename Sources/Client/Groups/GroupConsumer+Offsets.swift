@@ -90,7 +90,7 @@ extension GroupConsumer {
     /// Fetches the committed offsets. Partitions without one are left out of the result.
     private func fetchCommitted(_ partitions: [TopicPartition], completion: @escaping ResultHandler<[TopicPartition: Offset]>) {
         Admin(client, deadline: loop.now + requestTimeout).fetchOffsets(
-            link, partitions: partitions, requireStable: true, member: settings.groupProtocol == .consumer ? identity : nil
+            coordinator, partitions: partitions, requireStable: true, member: settings.groupProtocol == .consumer ? identity : nil
         ) { result in
             completion(
                 result.map { found in
@@ -147,7 +147,7 @@ extension GroupConsumer {
         inTransaction.merge(offsets) { _, last in last }
         transactionalProducer = producer
         producer.addOffsets(
-            offsets, of: link, member: identity, deadline: loop.now + settings.sessionTimeout, completion: completion)
+            offsets, of: coordinator, member: identity, deadline: loop.now + settings.sessionTimeout, completion: completion)
     }
 
     /// Handles the end of the transaction with offsets of this member. After an abort the member reads their records again. If a
@@ -199,7 +199,8 @@ extension GroupConsumer {
         // After a loss other members had the partitions. A static member may come back with the same epoch, so the epoch does not
         // show it.
         let isDue = { [self] in lossCount == next.lossCount }
-        Admin(client, deadline: next.deadline).commitOffsets(link, offsets, member: next.member, while: isDue) { [self] result in
+        Admin(client, deadline: next.deadline).commitOffsets(coordinator, offsets, member: next.member, while: isDue) {
+            [self] result in
             isCommitting = false
             let outcome = handleCommit(result, next)
             next.completion(outcome)

@@ -48,7 +48,7 @@ package final class GroupConsumer {
     package let client: ClusterClient
     package let settings: GroupConsumerSettings
     package var onEvent: ((Event) -> Void)?
-    let link: CoordinatorClient
+    let coordinator: CoordinatorClient
     let consumer: Consumer
     let membership: any Membership
     var owned: [TopicPartition: Owned] = [:]
@@ -83,15 +83,15 @@ package final class GroupConsumer {
     package init(_ client: ClusterClient, _ settings: GroupConsumerSettings) {
         self.client = client
         self.settings = settings
-        link = CoordinatorClient(client, key: settings.group)
+        coordinator = CoordinatorClient(client, key: settings.group)
         consumer = Consumer(client, settings.fetch)
         switch settings.groupProtocol {
         case .classic:
-            let classic = ClassicMembership(client, link, settings)
+            let classic = ClassicMembership(client, coordinator, settings)
             membership = classic
             classic.owner = self
         case .consumer:
-            let member = ConsumerProtocolMembership(client, link, settings)
+            let member = ConsumerProtocolMembership(client, coordinator, settings)
             membership = member
             member.owner = self
         }
@@ -188,7 +188,7 @@ package final class GroupConsumer {
         let leave = { [self] in
             membership.leave(deadline: deadline) { [self] in
                 consumer.close()
-                link.close()
+                coordinator.close()
                 completion()
             }
         }
@@ -284,7 +284,7 @@ extension GroupConsumer: MembershipOwner {
         for state in owned.values { state.withdraw() }
         if let commitTimer { loop.cancel(commitTimer) }
         consumer.close()
-        link.close()
+        coordinator.close()
         let report = onEvent
         onEvent = nil
         report?(.failed(error))

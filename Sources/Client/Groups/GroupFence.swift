@@ -32,13 +32,14 @@ package struct GroupFence {
 
     package init(waitLimit: Duration) { self.waitLimit = waitLimit }
 
-    package func awaitIdle(_ client: some WaitingClient, _ link: Confined<CoordinatorClient>) throws(ClientError) -> Outcome {
+    package func awaitIdle(_ client: some WaitingClient, _ coordinator: Confined<CoordinatorClient>) throws(ClientError) -> Outcome
+    {
         let begin = client.now
         var removed: [String] = []
         while true {
             let history: GroupHistory
             do throws(ClientError) {
-                history = try client.ask { $0.groupHistory(link.value, completion: $1) }
+                history = try client.ask { $0.groupHistory(coordinator.value, completion: $1) }
             } catch .refused(.groupIdNotFound, _) {
                 // A group that does not exist has no members.
                 return .idle(removed: removed)
@@ -50,7 +51,7 @@ package struct GroupFence {
             let awaited = history.members.filter(\.value.isAwaited).keys.sorted()
             let late = time >= waitLimit ? awaited : time >= GroupFence.hangingLimit ? awaited.filter(hanging.contains) : []
             if !late.isEmpty {
-                try client.ask { $0.removeMembers(link.value, late, reason: GroupFence.removalReason, completion: $1) }
+                try client.ask { $0.removeMembers(coordinator.value, late, reason: GroupFence.removalReason, completion: $1) }
                 removed += late
             }
             client.call { client, done in _ = client.loop.schedule(at: client.loop.now + .milliseconds(100)) { done(()) } }
@@ -64,9 +65,11 @@ extension WaitingClient {
 
 extension Admin {
     /// Removes members from a group. Those that are alive join again. It is no error if a member has left meanwhile.
-    func removeMembers(_ link: CoordinatorClient, _ members: [String], reason: String, completion: @escaping ResultHandler<Void>) {
+    func removeMembers(
+        _ coordinator: CoordinatorClient, _ members: [String], reason: String, completion: @escaping ResultHandler<Void>
+    ) {
         let request = LeaveGroupRequest {
-            $0.groupId = link.key
+            $0.groupId = coordinator.key
             $0.members = members.map { member in
                 LeaveGroupRequest.MemberIdentity {
                     $0.memberId = member
@@ -74,8 +77,8 @@ extension Admin {
                 }
             }
         }
-        send(request, over: link, code: \.errorCode, completion: completion) { response throws(ClientError) in
-            try response.errorCode.check("group '\(link.key)'")
+        send(request, over: coordinator, code: \.errorCode, completion: completion) { response throws(ClientError) in
+            try response.errorCode.check("group '\(coordinator.key)'")
         }
     }
 }

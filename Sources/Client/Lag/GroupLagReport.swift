@@ -56,8 +56,10 @@ package struct GroupLagReport: Sendable {
     }
 
     /// With `topics`, all others are left out.
-    package init(_ link: Confined<CoordinatorClient>, _ client: some WaitingClient, topics: [String] = []) throws(ClientError) {
-        let found = try GroupPositions(link, client, topics: topics)
+    package init(_ coordinator: Confined<CoordinatorClient>, _ client: some WaitingClient, topics: [String] = [])
+        throws(ClientError)
+    {
+        let found = try GroupPositions(coordinator, client, topics: topics)
         (group, history) = (found.group, found.history)
         partitions = found.positions.sorted { $0.key < $1.key }.map { partition, position in
             Partition(

@@ -15,11 +15,13 @@ package struct GroupPositions: Sendable {
 
     /// Asks the coordinator of a group and the leaders of its partitions. With `topics`, all others are left out, and so are partitions
     /// that do not exist or must not be seen.
-    package init(_ link: Confined<CoordinatorClient>, _ client: some WaitingClient, topics: [String] = []) throws(ClientError) {
-        group = try client.ask { $0.describeGroup(link.value, completion: $1) }
+    package init(_ coordinator: Confined<CoordinatorClient>, _ client: some WaitingClient, topics: [String] = [])
+        throws(ClientError)
+    {
+        group = try client.ask { $0.describeGroup(coordinator.value, completion: $1) }
         var offsets: [TopicPartition: Offset] = [:]
         if group.type == "share" {
-            let shared: [ShareOffset] = try client.ask { $0.shareOffsets(link.value, completion: $1) }
+            let shared: [ShareOffset] = try client.ask { $0.shareOffsets(coordinator.value, completion: $1) }
             for item in shared {
                 // The first member decides where the group begins.
                 guard item.start >= .zero else { continue }
@@ -27,9 +29,11 @@ package struct GroupPositions: Sendable {
                 unfinished[item.partition] = item.lag
             }
         } else {
-            let committed: [CommittedOffset] = try client.ask { $0.fetchOffsets(link.value, partitions: nil, completion: $1) }
+            let committed: [CommittedOffset] = try client.ask {
+                $0.fetchOffsets(coordinator.value, partitions: nil, completion: $1)
+            }
             for item in committed { offsets[item.partition] = item.offset }
-            history = try? client.ask { $0.groupHistory(link.value, completion: $1) }
+            history = try? client.ask { $0.groupHistory(coordinator.value, completion: $1) }
             historyTime = client.call { client, done in done(client.environment.clock.wallClock) }
         }
         positions = [:]

@@ -10,7 +10,7 @@ import WireProtocol
 /// The state of the current transaction. Owner: the client's event loop.
 final class ProducerTransaction {
     /// Sends requests to the coordinator of the transactional id.
-    let link: CoordinatorClient
+    let coordinator: CoordinatorClient
     /// Whether the coordinator may know the transaction, so that it needs an end.
     private(set) var isOpen = false
     /// Whether the producer has requested a commit and learned of no success. False again when the next transaction opens.
@@ -23,7 +23,7 @@ final class ProducerTransaction {
     /// Whether another producer has the same id now, so that the brokers reject all requests of this one.
     private(set) var isFenced = false
 
-    init(_ client: ClusterClient, _ id: String) { link = CoordinatorClient(client, key: id, .transactions) }
+    init(_ client: ClusterClient, _ id: String) { coordinator = CoordinatorClient(client, key: id, .transactions) }
 
     /// Whether undelivered records are dropped, since the transaction cannot be committed.
     var dropsRecords: Bool { isAborting || error != nil }
@@ -85,7 +85,7 @@ extension Producer {
         _ request: Request, _ deadline: Instant, code: KeyPath<Request.Response, ErrorCode>,
         completion: @escaping ResultHandler<Request.Response>
     ) {
-        transaction?.link.send(request, deadline: deadline, code: { $0[keyPath: code] }) { [self] result in
+        transaction?.coordinator.send(request, deadline: deadline, code: { $0[keyPath: code] }) { [self] result in
             guard case .success(let response) = result else { return completion(result) }
             switch response[keyPath: code] {
             case .none: completion(result)
@@ -102,7 +102,7 @@ extension Producer {
     }
 
     /// Closes the connections to the coordinator of the transactional id. The producer must not be used afterwards.
-    package func close() { transaction?.link.close() }
+    package func close() { transaction?.coordinator.close() }
 
     // MARK: End
 

@@ -31,7 +31,7 @@ package final class ShareConsumer {
     package let client: ClusterClient
     package let settings: ShareConsumerSettings
     package var onEvent: ((Event) -> Void)?
-    let link: CoordinatorClient
+    let coordinator: CoordinatorClient
     /// The member has connections of its own: a broker ends the session with its connection.
     let channels: BrokerChannels
     let membership: ShareMembership
@@ -56,9 +56,9 @@ package final class ShareConsumer {
         self.client = client
         self.settings = settings
         recordsMax = settings.recordsMax
-        link = CoordinatorClient(client, key: settings.group)
+        coordinator = CoordinatorClient(client, key: settings.group)
         channels = BrokerChannels(client.loop, client.environment, client.settings)
-        membership = ShareMembership(client, link, settings)
+        membership = ShareMembership(client, coordinator, settings)
     }
 
     var loop: any EventLoop { client.loop }
@@ -180,7 +180,7 @@ package final class ShareConsumer {
             timer.cancel()
             membership.leave(deadline: deadline) { [self] in
                 channels.close()
-                link.close()
+                coordinator.close()
                 closing = nil
                 completion(outcome)
             }

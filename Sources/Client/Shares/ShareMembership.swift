@@ -12,7 +12,7 @@ final class ShareMembership {
     private static let leaveEpoch: Int32 = -1
 
     private let client: ClusterClient
-    private let link: CoordinatorClient
+    private let coordinator: CoordinatorClient
     private let settings: ShareConsumerSettings
     /// The member chooses its id itself.
     let memberId: String
@@ -27,9 +27,9 @@ final class ShareMembership {
     var onAssignment: (([SharedPartition]) -> Void)?
     var onFailure: ((ClientError) -> Void)?
 
-    init(_ client: ClusterClient, _ link: CoordinatorClient, _ settings: ShareConsumerSettings) {
+    init(_ client: ClusterClient, _ coordinator: CoordinatorClient, _ settings: ShareConsumerSettings) {
         self.client = client
-        self.link = link
+        self.coordinator = coordinator
         self.settings = settings
         var random = RandomSourceGenerator(client.environment.random)
         memberId = Uuid.random(using: &random).description
@@ -59,7 +59,7 @@ final class ShareMembership {
         // The response that was lost may have brought an assignment. The coordinator repeats it to a member that names its
         // topics.
         let repetition = { [self] in request(epoch, withTopics: true) }
-        link.send(
+        coordinator.send(
             request(epoch, withTopics: withTopics), repetition: repetition, deadline: loop.now + settings.sessionTimeout,
             code: \.errorCode
         ) { [weak self] result in
@@ -134,7 +134,8 @@ final class ShareMembership {
     func leave(deadline: Instant, completion: @escaping () -> Void) {
         guard !hasLeft else { return completion() }
         end()
-        link.send(request(ShareMembership.leaveEpoch, withTopics: false), deadline: deadline, code: \.errorCode) { _ in completion()
+        coordinator.send(request(ShareMembership.leaveEpoch, withTopics: false), deadline: deadline, code: \.errorCode) { _ in
+            completion()
         }
     }
 }

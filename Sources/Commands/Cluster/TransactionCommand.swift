@@ -142,8 +142,8 @@ package enum TransactionCommand {
             guard known.state == "Ongoing" else {
                 return session.printDiagnostic("\(id.printable) has no open transaction; its state is \(known.state)")
             }
-            let link = session.link(to: id, .transactions)
-            try session.admin { $0.fenceProducer(link.value, completion: $1) }
+            let coordinator = session.coordinator(of: id, .transactions)
+            try session.admin { $0.fenceProducer(coordinator.value, completion: $1) }
             session.printDiagnostic("the transaction of \(id.printable) is aborted, and its producer is fenced")
             return
         }
@@ -167,8 +167,8 @@ package enum TransactionCommand {
 
 extension Session {
     fileprivate func transaction(_ id: String) throws -> DescribedTransaction {
-        let link = link(to: id, .transactions)
-        return try admin { $0.describeTransaction(link.value, completion: $1) }
+        let coordinator = coordinator(of: id, .transactions)
+        return try admin { $0.describeTransaction(coordinator.value, completion: $1) }
     }
 
     fileprivate func openTransactions(in partitions: [TopicPartition]) throws -> [OpenTransaction] {

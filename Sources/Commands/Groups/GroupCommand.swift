@@ -118,10 +118,10 @@ package enum GroupCommand {
         let json = try arguments.wantsJson()
         let session = try Session(arguments)
         for name in try groups(arguments, session) {
-            let link = session.link(to: name)
-            let group: DescribedGroup = try session.admin { $0.describeGroup(link.value, completion: $1) }
+            let coordinator = session.coordinator(of: name)
+            let group: DescribedGroup = try session.admin { $0.describeGroup(coordinator.value, completion: $1) }
             // Only Martlet coordinators support this request.
-            let history = (try? session.history(link)) ?? GroupHistory()
+            let history = (try? session.history(coordinator)) ?? GroupHistory()
             let headings = !arguments.has("--no-headers")
             try TextTable.printText(GroupListing.members(group, history, json: json, headings: headings))
             if !json, let note = GroupTasks.note(group, history) { session.printDiagnostic(note) }
@@ -138,8 +138,8 @@ package enum GroupCommand {
             ? "" : " All dead letters of \(marked.joined(separator: ", ")) will wait again, also those that are back."
         try arguments.confirm("Delete \(names.joined(separator: ", ")) with their offsets?\(loss)")
         return try session.each(names) { name in
-            let link = session.link(to: name)
-            try session.admin { $0.deleteGroup(link.value, completion: $1) }
+            let coordinator = session.coordinator(of: name)
+            try session.admin { $0.deleteGroup(coordinator.value, completion: $1) }
             session.printDiagnostic("deleted group \(name)")
         }
     }
@@ -149,16 +149,16 @@ package enum GroupCommand {
         let scope = try TopicScope(arguments.positional.dropFirst())
         guard !scope.isEmpty else { throw UsageError(description: "TOPIC is missing") }
         let session = try Session(arguments)
-        let link = session.link(to: group)
+        let coordinator = session.coordinator(of: group)
         let partitions = try scope.partitions(session)
-        if try session.isShareGroup(link) {
+        if try session.isShareGroup(coordinator) {
             guard !scope.namesPartitions else {
                 throw Failure(
                     "group '\(group)' is a share group, which forgets whole topics only; leave the partitions out", .usage)
             }
-            return try deleteShared(group, link, Array(Set(partitions.map(\.topic))).sorted(), session)
+            return try deleteShared(group, coordinator, Array(Set(partitions.map(\.topic))).sorted(), session)
         }
-        let outcomes: [OffsetOutcome] = try session.admin { $0.deleteOffsets(link.value, partitions, completion: $1) }
+        let outcomes: [OffsetOutcome] = try session.admin { $0.deleteOffsets(coordinator.value, partitions, completion: $1) }
         for outcome in outcomes where outcome.code.isError {
             throw Failure(.refused(outcome.code, "\(outcome.partition): \(outcome.code.message)"))
         }
@@ -167,10 +167,10 @@ package enum GroupCommand {
 
     /// A share group forgets whole topics.
     private static func deleteShared(
-        _ group: String, _ link: Confined<CoordinatorClient>, _ topics: [String], _ session: Session
+        _ group: String, _ coordinator: Confined<CoordinatorClient>, _ topics: [String], _ session: Session
     ) throws {
         let result: Result<[Admin.Outcome], ClientError> = session.result {
-            $0.deleteShareOffsets(link.value, topics: topics, completion: $1)
+            $0.deleteShareOffsets(coordinator.value, topics: topics, completion: $1)
         }
         if case .failure(.refused(.nonEmptyGroup, _)) = result { throw Failure.hasWorkers }
         for outcome in try session.value(result) {

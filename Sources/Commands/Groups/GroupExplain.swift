@@ -30,12 +30,12 @@ enum GroupExplain {
         let json = try arguments.wantsJson()
         let session = try Session(arguments)
         for name in try GroupCommand.groups(arguments) {
-            let history = try session.history(session.link(to: name))
+            let history = try session.history(session.coordinator(of: name))
             let headings = !arguments.has("--no-headers")
             try TextTable.printText(json ? document(name, history).text + "\n" : table(history).text(withHeadings: headings))
             guard !json else { continue }
             session.printDiagnostic("group \(name) is \(history.type), \(history.state)\(history.isPaused ? ", paused" : "")")
-            var watch = GroupWatch(session, session.link(to: name))
+            var watch = GroupWatch(session, session.coordinator(of: name))
             if let note = GroupListing.note(try watch.fetchLag()) { session.printDiagnostic(note) }
             if history.type == "share" { for note in try session.shareReport(of: name).notes { session.printDiagnostic(note) } }
         }
@@ -70,7 +70,7 @@ enum GroupExplain {
 
 extension Session {
     /// Returns the recent history of a group from its coordinator.
-    func history(_ link: Confined<CoordinatorClient>) throws -> GroupHistory {
-        try admin { $0.groupHistory(link.value, completion: $1) }
+    func history(_ coordinator: Confined<CoordinatorClient>) throws -> GroupHistory {
+        try admin { $0.groupHistory(coordinator.value, completion: $1) }
     }
 }

@@ -15,17 +15,17 @@ struct GroupWatch {
     }
 
     private let session: Session
-    private let link: Confined<CoordinatorClient>
+    private let coordinator: Confined<CoordinatorClient>
     private var samples = LagSamples()
 
-    init(_ session: Session, _ link: Confined<CoordinatorClient>) {
+    init(_ session: Session, _ coordinator: Confined<CoordinatorClient>) {
         self.session = session
-        self.link = link
+        self.coordinator = coordinator
     }
 
     /// Returns the current lag, for `topics` only if there are any.
     mutating func fetchLag(topics: [String] = []) throws -> Report {
-        var report = Report(lag: try Failure.wrapping { try GroupLagReport(link, session, topics: topics) })
+        var report = Report(lag: try Failure.wrapping { try GroupLagReport(coordinator, session, topics: topics) })
         samples.addRates(to: &report.lag.partitions, at: SystemClock().now)
         if report.lag.group.type == "share" { report.shares = try session.shareReport(of: report.lag.group.id) }
         return report
@@ -38,16 +38,16 @@ extension [ShareOffset] {
 
 extension Session {
     /// Returns whether the group is a share group. False for a group that does not exist.
-    func isShareGroup(_ link: Confined<CoordinatorClient>) throws -> Bool { try type(of: link) == "share" }
+    func isShareGroup(_ coordinator: Confined<CoordinatorClient>) throws -> Bool { try type(of: coordinator) == "share" }
 
     /// Returns the type of a group; nil if it does not exist.
-    func type(of link: Confined<CoordinatorClient>) throws -> String? {
-        let found: Result<DescribedGroup, ClientError> = result { $0.describeGroup(link.value, completion: $1) }
+    func type(of coordinator: Confined<CoordinatorClient>) throws -> String? {
+        let found: Result<DescribedGroup, ClientError> = result { $0.describeGroup(coordinator.value, completion: $1) }
         if case .failure(.refused(.groupIdNotFound, _)) = found { return nil }
         return try value(found).type
     }
 
-    func shareOffsets(_ link: Confined<CoordinatorClient>) throws -> [ShareOffset] {
-        try admin { $0.shareOffsets(link.value, completion: $1) }
+    func shareOffsets(_ coordinator: Confined<CoordinatorClient>) throws -> [ShareOffset] {
+        try admin { $0.shareOffsets(coordinator.value, completion: $1) }
     }
 }

@@ -23,7 +23,7 @@ enum GroupLagOptions {
         let sample = try arguments.duration("--sample") ?? .seconds(1)
         let interval = try arguments.duration("--interval") ?? .seconds(2)
         let byLag = try order(arguments)
-        var watches = try groups(session).map { GroupWatch(session, session.link(to: $0)) }
+        var watches = try groups(session).map { GroupWatch(session, session.coordinator(of: $0)) }
         var isFirst = true
         while true {
             var reports = try fetchReports(&watches, topics)

@@ -38,7 +38,7 @@ enum GroupPause {
         }
         let session = try Session(arguments)
         for name in names {
-            guard try session.type(of: session.link(to: name)) != nil else {
+            guard try session.type(of: session.coordinator(of: name)) != nil else {
                 throw Failure("group '\(name.printable)' does not exist; martlet group list names all groups", .notFound)
             }
             try session.checkPause(of: name)
@@ -81,7 +81,7 @@ extension Session {
 
     /// Share groups have no pause.
     fileprivate func checkPause(of group: String) throws {
-        guard try isShareGroup(link(to: group)) else { return }
+        guard try isShareGroup(coordinator(of: group)) else { return }
         throw Failure("group '\(group)' is a share group, which cannot be paused; stop its workers instead")
     }
 
@@ -93,15 +93,15 @@ extension Session {
         try checkPause(of: group)
         let before = try values(of: Admin.pauseKey, for: [.group(group)])[group]
         let end = SystemClock().wallClock.milliseconds + (waitLimit + .seconds(60)).wholeMilliseconds
-        let link = link(to: group)
+        let coordinator = coordinator(of: group)
         var fence = GroupFence(waitLimit: waitLimit)
         fence.isInterrupted = { interruption.isInterrupted }
-        var watch = GroupWatch(self, link)
+        var watch = GroupWatch(self, coordinator)
         fence.hanging = Set(((try? watch.fetchLag())?.lag.standstills ?? []).compactMap(\.member?.id))
         printDiagnostic("pausing group \(group) and waiting until its members have revoked their partitions")
         do {
             try admin { $0.setPause(of: group, "\(end)", completion: $1) }
-            try awaitIdle(group, link, fence)
+            try awaitIdle(group, coordinator, fence)
             let value = try body()
             try endPause(of: group, before)
             return value
@@ -124,8 +124,8 @@ extension Session {
         printDiagnostic("group \(group) \(before == nil ? "was resumed" : "stays paused, as before")")
     }
 
-    private func awaitIdle(_ group: String, _ link: Confined<CoordinatorClient>, _ fence: GroupFence) throws {
-        switch try Failure.wrapping({ try fence.awaitIdle(self, link) }) {
+    private func awaitIdle(_ group: String, _ coordinator: Confined<CoordinatorClient>, _ fence: GroupFence) throws {
+        switch try Failure.wrapping({ try fence.awaitIdle(self, coordinator) }) {
         case .idle(let removed):
             for member in removed {
                 printDiagnostic(

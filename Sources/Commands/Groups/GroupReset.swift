@@ -81,10 +81,10 @@ enum GroupReset {
         // The members commit when their partitions are revoked, so the current offsets are known only during the pause.
         let interruption = isExecuted && arguments.has("--fence") ? try Interruption(session.real) : nil
         let code = try session.each(selection.groups, unless: interruption) { group in
-            let link = session.link(to: group)
+            let coordinator = session.coordinator(of: group)
             func move() throws -> [Move] {
-                let found = try moves(session, group, link, target, selection)
-                if isExecuted, !found.isEmpty { try execute(session, link, found) }
+                let found = try moves(session, group, coordinator, target, selection)
+                if isExecuted, !found.isEmpty { try execute(session, coordinator, found) }
                 return found
             }
             let found = try interruption.map { try session.whilePaused(group, waitLimit: waitLimit, $0, move) } ?? move()
@@ -130,7 +130,7 @@ enum GroupReset {
         case .spec, .offset, .shift: break
         case .current, .table, .group: return
         }
-        guard let found = try? GroupPositions(session.link(to: group), session) else { return }
+        guard let found = try? GroupPositions(session.coordinator(of: group), session) else { return }
         let rest = found.positions.filter { $0.value.committed == nil && $0.value.lag > 0 }
         guard let first = rest.keys.min() else { return }
         session.printDiagnostic(
@@ -168,32 +168,32 @@ enum GroupReset {
     // MARK: Computing the changes
 
     private static func committed(
-        _ session: Session, _ link: Confined<CoordinatorClient>
+        _ session: Session, _ coordinator: Confined<CoordinatorClient>
     ) throws -> [TopicPartition: OffsetTable.Entry] {
-        if try session.isShareGroup(link) {
-            return try session.shareOffsets(link).filter { $0.start >= .zero }.offsets.mapValues {
+        if try session.isShareGroup(coordinator) {
+            return try session.shareOffsets(coordinator).filter { $0.start >= .zero }.offsets.mapValues {
                 OffsetTable.Entry(offset: $0, metadata: "")
             }
         }
-        let found: [CommittedOffset] = try session.admin { $0.fetchOffsets(link.value, partitions: nil, completion: $1) }
+        let found: [CommittedOffset] = try session.admin { $0.fetchOffsets(coordinator.value, partitions: nil, completion: $1) }
         return Dictionary(found.map { ($0.partition, OffsetTable.Entry(offset: $0.offset, metadata: $0.metadata)) }) { first, _ in
             first
         }
     }
 
     private static func moves(
-        _ session: Session, _ group: String, _ link: Confined<CoordinatorClient>, _ target: ResetTarget,
+        _ session: Session, _ group: String, _ coordinator: Confined<CoordinatorClient>, _ target: ResetTarget,
         _ selection: Selection
     ) throws -> [Move] {
         let scope = selection.scope
-        let current = try committed(session, link)
+        let current = try committed(session, coordinator)
         var known = Set(current.keys.map(\.topic))
         var wanted: [TopicPartition: OffsetTable.Entry] = [:]
         switch target {
         case .table(let table):
             wanted = table.offsets(of: group)
             known.formUnion(table.groups[group]?.keys.map(\.topic) ?? [])
-        case .group(let other): wanted = try committed(session, session.link(to: other))
+        case .group(let other): wanted = try committed(session, session.coordinator(of: other))
         default: break
         }
         if !scope.isEmpty { wanted = wanted.filter { scope.contains($0.key) } }
@@ -241,25 +241,25 @@ enum GroupReset {
         return try Failure.wrapping { try session.offsetsByPartition(partitions.with(specs)) }
     }
 
-    private static func execute(_ session: Session, _ link: Confined<CoordinatorClient>, _ moves: [Move]) throws {
-        if try session.isShareGroup(link) { return try executeShared(session, link, moves) }
+    private static func execute(_ session: Session, _ coordinator: Confined<CoordinatorClient>, _ moves: [Move]) throws {
+        if try session.isShareGroup(coordinator) { return try executeShared(session, coordinator, moves) }
         let offsets = moves.map { OffsetToCommit($0.partition, $0.to, metadata: $0.metadata) }
-        let outcomes: [OffsetOutcome] = try session.admin { $0.commitOffsets(link.value, offsets, completion: $1) }
+        let outcomes: [OffsetOutcome] = try session.admin { $0.commitOffsets(coordinator.value, offsets, completion: $1) }
         guard let refused = outcomes.first(where: { $0.code.isError }) else { return }
         if refused.code == .unknownMemberId {
             throw Failure(
-                "the group has members, which would overwrite the offsets\(names(session, link)); stop them first, or pause them "
+                "the group has members, which would overwrite the offsets\(names(session, coordinator)); stop them first, or pause them "
                     + "with --fence")
         }
         throw Failure(.refused(refused.code, "\(refused.partition): \(refused.code.message)"))
     }
 
     /// The members with the time since their last heartbeat: one whose process was killed is a member until its session ends.
-    private static func names(_ session: Session, _ link: Confined<CoordinatorClient>) -> String {
-        let group: DescribedGroup? = try? session.admin { $0.describeGroup(link.value, completion: $1) }
+    private static func names(_ session: Session, _ coordinator: Confined<CoordinatorClient>) -> String {
+        let group: DescribedGroup? = try? session.admin { $0.describeGroup(coordinator.value, completion: $1) }
         // They may have left meanwhile.
         guard let group, !group.members.isEmpty else { return "" }
-        let history = (try? session.history(link)) ?? GroupHistory()
+        let history = (try? session.history(coordinator)) ?? GroupHistory()
         let texts = group.members.prefix(5).map { member in
             let name = "\(member.clientId) at \(member.address)"
             guard let known = history.members[member.id], let silence = known.silence else { return name }
@@ -269,10 +269,10 @@ enum GroupReset {
         return ": " + texts.joined(separator: ", ") + (group.members.count > 5 ? " and \(group.members.count - 5) more" : "")
     }
 
-    private static func executeShared(_ session: Session, _ link: Confined<CoordinatorClient>, _ moves: [Move]) throws {
+    private static func executeShared(_ session: Session, _ coordinator: Confined<CoordinatorClient>, _ moves: [Move]) throws {
         let offsets = moves.map { ($0.partition, $0.to) }
         let result: Result<[OffsetOutcome], ClientError> = session.result {
-            $0.alterShareOffsets(link.value, offsets, completion: $1)
+            $0.alterShareOffsets(coordinator.value, offsets, completion: $1)
         }
         if case .failure(.refused(.nonEmptyGroup, _)) = result { throw Failure.hasWorkers }
         guard let refused = try session.value(result).first(where: { $0.code.isError }) else { return }

@@ -85,8 +85,8 @@ extension Session {
 
     /// The number of records in each of `topics` that a share group has not begun to read, and need not do. Errors cost only the numbers.
     func recordsBefore(group: String, of topics: [String]) -> [(topic: String, count: Int64)] {
-        let link = link(to: group)
-        let offsets: [ShareOffset] = (try? admin { $0.shareOffsets(link.value, completion: $1) }) ?? []
+        let coordinator = coordinator(of: group)
+        let offsets: [ShareOffset] = (try? admin { $0.shareOffsets(coordinator.value, completion: $1) }) ?? []
         let named = (try? values(of: "martlet.queue.groups", for: topics.map { .topic($0) })) ?? [:]
         let new = topics.filter { topic in
             !offsets.contains { $0.partition.topic == topic && $0.start >= .zero } && !splitList(named[topic] ?? "").contains(group)

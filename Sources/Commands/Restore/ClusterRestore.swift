@@ -161,14 +161,14 @@ struct ClusterRestore {
 
     private mutating func restoreOffsets() {
         guard let first = groups.keys.first ?? shareGroups.keys.first else { return }
-        let shared = session.link(to: first)
+        let shared = session.coordinator(of: first)
         for (isShared, all) in [(false, groups), (true, shareGroups)] {
             for (group, offsets) in all.sorted(by: { $0.key < $1.key }) {
                 attempt("the offsets of group \(group)") { session in
                     let outcomes: [OffsetOutcome] = try session.admin { admin, done in
-                        let link = CoordinatorClient(beside: shared.value, key: group)
-                        guard !isShared else { return admin.alterShareOffsets(link, offsets, completion: done) }
-                        admin.commitOffsets(link, offsets.map { OffsetToCommit($0, $1) }, completion: done)
+                        let coordinator = CoordinatorClient(beside: shared.value, key: group)
+                        guard !isShared else { return admin.alterShareOffsets(coordinator, offsets, completion: done) }
+                        admin.commitOffsets(coordinator, offsets.map { OffsetToCommit($0, $1) }, completion: done)
                     }
                     if let failed = outcomes.first(where: \.code.isError) {
                         throw Failure("\(failed.partition): \(failed.code.message)")

@@ -111,8 +111,8 @@ package enum QueueCommand {
         facts += queue.counts.map { ($0.name, .optional($0.value)) }
         var entries: [ConfigEntry] = []
         if let topic = queue.log?.name {
-            let link = session.link(to: topic)
-            let group: DescribedGroup? = try? session.admin { $0.describeShareGroup(link.value, completion: $1) }
+            let coordinator = session.coordinator(of: topic)
+            let group: DescribedGroup? = try? session.admin { $0.describeShareGroup(coordinator.value, completion: $1) }
             entries = try session.admin { $0.describeConfigs(.topic(topic), completion: $1) }
             entries += (try? session.admin { $0.describeConfigs(.group(topic), completion: $1) }) ?? []
             facts += [("workers", .int(group?.members.count ?? 0)), ("active_worker", .optional(queue.report?.records?.active))]
@@ -223,8 +223,8 @@ package enum QueueCommand {
         let topics = [topic] + (letters == QueueCreation.letterTopic(of: topic) ? [QueueCreation.letterTopic(of: topic)] : [])
         let outcomes: [Admin.Outcome] = try session.admin { $0.deleteTopics(topics, completion: $1) }
         if let error = outcomes.first(where: { $0.name == topic })?.error { throw Failure(error) }
-        let link = session.link(to: topic)
+        let coordinator = session.coordinator(of: topic)
         // The group stays while it has members. It has no records any more.
-        try? session.admin { $0.deleteGroup(link.value, completion: $1) }
+        try? session.admin { $0.deleteGroup(coordinator.value, completion: $1) }
     }
 }

@@ -85,11 +85,11 @@ struct QueueCreation {
         let listed: [ListedGroup]? = try? session.admin { $0.listGroups(completion: $1) }
         let groups = Set((listed ?? []).map(\.id))
         let topics = arguments.positional.map { $0.hasPrefix(QueueReport.prefix) ? $0 : QueueReport.prefix + $0 }
-        let first = session.link(to: topics[0])
+        let first = session.coordinator(of: topics[0])
         defer { first.close() }
         for (name, topic) in zip(arguments.positional, topics) {
             if try QueueReport.queues(among: [topic], session).isEmpty {
-                try create(topic, link(to: topic, beside: first), hasGroup: groups.contains(topic))
+                try create(topic, coordinator(of: topic, beside: first), hasGroup: groups.contains(topic))
                 session.printDiagnostic(
                     "created queue \(QueueReport.name(ofTopic: topic)); its topic and its share group are \(topic)")
             } else if arguments.has("--if-not-exists") {
@@ -101,12 +101,12 @@ struct QueueCreation {
     }
 
     /// One connection to each coordinator serves all queues.
-    private func link(to group: String, beside other: Confined<CoordinatorClient>) -> Confined<CoordinatorClient> {
+    private func coordinator(of group: String, beside other: Confined<CoordinatorClient>) -> Confined<CoordinatorClient> {
         session.call { _, done in done(Confined(CoordinatorClient(beside: other.value, key: group), to: other.confinement)) }
     }
 
     /// Whatever can be refused is checked before anything is made.
-    private func create(_ topic: String, _ link: Confined<CoordinatorClient>, hasGroup: Bool) throws {
+    private func create(_ topic: String, _ coordinator: Confined<CoordinatorClient>, hasGroup: Bool) throws {
         var settings = groupSettings
         let letters = QueueCreation.letterTopic(of: topic)
         if arguments.has("--dead-letters") {
@@ -114,7 +114,7 @@ struct QueueCreation {
             }
         }
         let changes = settings.sorted { $0.key < $1.key }.map { ConfigChange($0.key, .set, $0.value) }
-        if hasGroup { try checkIsFree(topic, link) }
+        if hasGroup { try checkIsFree(topic, coordinator) }
         if !changes.isEmpty {
             try session.admin { $0.alterConfigs(.group(topic), changes, validateOnly: true, completion: $1) }
         }
@@ -127,15 +127,16 @@ struct QueueCreation {
         if !changes.isEmpty { try session.admin { $0.alterConfigs(.group(topic), changes, completion: $1) } }
         // So the group is listed before its first worker comes. The queue works without it.
         let start = [(TopicPartition(topic, 0), Offset.zero)]
-        let _: [OffsetOutcome]? = try? session.admin { $0.alterShareOffsets(link.value, start, completion: $1) }
+        let _: [OffsetOutcome]? = try? session.admin { $0.alterShareOffsets(coordinator.value, start, completion: $1) }
     }
 
     /// The share group of a deleted queue has no offsets, and is free.
-    private func checkIsFree(_ group: String, _ link: Confined<CoordinatorClient>) throws {
-        guard let found: DescribedGroup = try? session.admin({ $0.describeGroup(link.value, completion: $1) }),
+    private func checkIsFree(_ group: String, _ coordinator: Confined<CoordinatorClient>) throws {
+        guard let found: DescribedGroup = try? session.admin({ $0.describeGroup(coordinator.value, completion: $1) }),
             found.state != "Dead"
         else { return }
-        if found.type == "share", let offsets: [ShareOffset] = try? session.admin({ $0.shareOffsets(link.value, completion: $1) }),
+        if found.type == "share",
+            let offsets: [ShareOffset] = try? session.admin({ $0.shareOffsets(coordinator.value, completion: $1) }),
             offsets.isEmpty
         {
             return

@@ -198,8 +198,8 @@ struct SettingsOwner: Sendable {
 extension Session {
     /// Says which change has no effect on a group, since its members use another protocol. Nil if there is none.
     fileprivate func typeHint(_ group: String, _ changes: [ConfigChange]) -> String? {
-        let link = link(to: group)
-        let found: DescribedGroup? = try? admin { $0.describeGroup(link.value, completion: $1) }
+        let coordinator = coordinator(of: group)
+        let found: DescribedGroup? = try? admin { $0.describeGroup(coordinator.value, completion: $1) }
         // The first member decides of which type an empty group is.
         guard let found, !found.members.isEmpty else { return nil }
         let others = ["consumer.", "share.", "streams."].filter { $0 != found.type + "." }

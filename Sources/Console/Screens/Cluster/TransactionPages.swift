@@ -51,13 +51,13 @@ enum TransactionPages {
     static func show(_ visit: Visit) throws -> Reply {
         let id = visit.query["id"]
         guard !id.isEmpty else { throw Problem("The address of this page lacks a transactional id.", status: 404) }
-        let link = visit.person.link(to: id, .transactions)
-        defer { link.close() }
+        let coordinator = visit.person.coordinator(of: id, .transactions)
+        defer { coordinator.close() }
         if visit.form != nil {
-            try visit.person.ask { $0.fenceProducer(link.value, completion: $1) }
+            try visit.person.ask { $0.fenceProducer(coordinator.value, completion: $1) }
             return .redirect("transaction?id=\(Query.encoded(id))")
         }
-        let found: DescribedTransaction = try visit.person.ask { $0.describeTransaction(link.value, completion: $1) }
+        let found: DescribedTransaction = try visit.person.ask { $0.describeTransaction(coordinator.value, completion: $1) }
         let start = isOpen(found.state) ? found.start : nil
         let age = start.map { Duration.milliseconds(max(0, SystemClock().wallClock.milliseconds - $0.milliseconds)) }
         var table = Table("Partitions of the transaction", [.text("Topic"), .number("Partition")])

@@ -23,11 +23,11 @@ enum GroupOffsets {
 
     static func show(_ visit: Visit) throws -> Reply {
         let name = visit.query["name"]
-        return try GroupLink.open(name, visit.person) { link in
+        return try VisitedGroup.open(name, visit.person) { group in
             var content: Html
             if let form = visit.form {
                 do {
-                    return try apply(form, link)
+                    return try apply(form, group)
                 } catch {
                     let text = (error as? Problem)?.text ?? "\(error)"
                     content = """
@@ -36,11 +36,11 @@ enum GroupOffsets {
                         """
                 }
             } else {
-                let committed = try link.committed()
-                content = form(visit.query, topics(committed, link))
+                let committed = try group.committed()
+                content = form(visit.query, topics(committed, group))
                 if visit.query.has("preview") || isChosen(visit.query) {
                     do {
-                        content = try preview(visit, committed, link)
+                        content = try preview(visit, committed, group)
                     } catch let problem as Problem {
                         content = "\(Layout.note(.bad, "\(problem.text)"))\(content)"
                     }
@@ -58,13 +58,13 @@ enum GroupOffsets {
     // MARK: The choice
 
     /// The topics that the group reads, though it may have committed nothing yet.
-    private static func topics(_ committed: [CommittedOffset], _ link: GroupLink) -> [String] {
+    private static func topics(_ committed: [CommittedOffset], _ group: VisitedGroup) -> [String] {
         let topics = Set(committed.map(\.partition.topic))
-        return topics.union(describe(link)?.topics(withOffsets: topics, try? link.history()) ?? []).sorted()
+        return topics.union(describe(group)?.topics(withOffsets: topics, try? group.history()) ?? []).sorted()
     }
 
-    private static func describe(_ link: GroupLink) -> DescribedGroup? {
-        try? link.person.ask { $0.describeGroup(link.coordinator.value, completion: $1) }
+    private static func describe(_ group: VisitedGroup) -> DescribedGroup? {
+        try? group.person.ask { $0.describeGroup(group.coordinator.value, completion: $1) }
     }
 
     private static func form(_ query: Query, _ topics: [String]) -> Html {
@@ -121,9 +121,9 @@ enum GroupOffsets {
 
     // MARK: The preview
 
-    private static func preview(_ visit: Visit, _ committed: [CommittedOffset], _ link: GroupLink) throws -> Html {
-        let moves = try moves(visit.query, committed, link.person)
-        let group = describe(link)
+    private static func preview(_ visit: Visit, _ committed: [CommittedOffset], _ group: VisitedGroup) throws -> Html {
+        let moves = try moves(visit.query, committed, group.person)
+        let described = describe(group)
         var table = Table("Changes", [.text("Partition"), .number("Committed now"), .number("Will be"), .number("Difference")])
         table.rows = moves.map { move in
             let (skipped, repeated) = move.change
@@ -146,9 +146,9 @@ enum GroupOffsets {
             \(skipped > 0 ? Layout.note(.warning, "\(Figures.count(skipped, "unread record")) will be left out.") : .none)
             \(repeated > 0 ? Layout.note(.note, "\(Figures.count(repeated, "record")) will be read again.") : .none)
             \(table.html)
-            \(group.map { warning($0) } ?? .none)
-            <form method="post" action="?name=\(query: link.group)" class="actions" data-wait="Moving offsets …">
-            \(Layout.token(link.person))
+            \(described.map { warning($0) } ?? .none)
+            <form method="post" action="?name=\(query: group.name)" class="actions" data-wait="Moving offsets …">
+            \(Layout.token(group.person))
             <input type="hidden" name="moves" value="\(list(changed) { $0.to })">
             <input type="hidden" name="seen" value="\(list(changed) { $0.from })">
             <button>Move \(Figures.count(changed.count, "offset"))</button>
@@ -251,34 +251,34 @@ enum GroupOffsets {
 
     // MARK: The change
 
-    private static func apply(_ form: Query, _ link: GroupLink) throws -> Reply {
+    private static func apply(_ form: Query, _ group: VisitedGroup) throws -> Reply {
         let offsets = offsets(in: form.exact("moves"))
         let seen = Dictionary(Self.offsets(in: form.exact("seen")).map { ($0.partition, $0.offset) }) { first, _ in first }
         guard !offsets.isEmpty, offsets.count <= partitionsMax else { throw Problem.incompleteForm }
-        let history = try? link.history()
+        let history = try? group.history()
         var (removed, passed) = (0, 0)
         func change() throws {
-            let current = seen.isEmpty ? [] : try link.committed()
+            let current = seen.isEmpty ? [] : try group.committed()
             let rest = offsets.filter { move in
                 guard let from = seen[move.partition], from < move.offset else { return true }
                 return !current.contains { $0.partition == move.partition && $0.offset >= move.offset }
             }
             passed = offsets.count - rest.count
-            if !rest.isEmpty { try commit(rest, link) }
+            if !rest.isEmpty { try commit(rest, group) }
         }
         if let history, !history.isIdle, !history.isPaused {
-            removed = try PausedGroup.during(link, change)
+            removed = try PausedGroup.during(group, change)
         } else {
             try change()
         }
-        link.person.lagMemory.forget(link.group)
+        group.person.lagMemory.forget(group.name)
         return .redirect(
-            "group?name=\(Query.encoded(link.group))&moved=\(offsets.count - passed)" + (removed > 0 ? "&removed=\(removed)" : "")
+            "group?name=\(Query.encoded(group.name))&moved=\(offsets.count - passed)" + (removed > 0 ? "&removed=\(removed)" : "")
                 + (passed > 0 ? "&passed=\(passed)" : ""))
     }
 
-    private static func commit(_ offsets: [OffsetToCommit], _ link: GroupLink) throws {
-        let outcomes: [OffsetOutcome] = try link.person.ask { $0.commitOffsets(link.coordinator.value, offsets, completion: $1) }
+    private static func commit(_ offsets: [OffsetToCommit], _ group: VisitedGroup) throws {
+        let outcomes: [OffsetOutcome] = try group.person.ask { $0.commitOffsets(group.coordinator.value, offsets, completion: $1) }
         guard let refused = outcomes.first(where: { $0.code.isError }) else { return }
         guard refused.code != .unknownMemberId else {
             throw Problem(
@@ -293,14 +293,14 @@ enum PausedGroup {
     static let waitLimit: Duration = .seconds(30)
 
     /// Returns how many members were removed, since they did not revoke their partitions.
-    static func during(_ link: GroupLink, _ change: () throws -> Void) throws -> Int {
+    static func during(_ group: VisitedGroup, _ change: () throws -> Void) throws -> Int {
         var fence = GroupFence(waitLimit: waitLimit)
-        fence.hanging = Set(try link.lag().standstills.compactMap(\.member?.id))
+        fence.hanging = Set(try group.lag().standstills.compactMap(\.member?.id))
         // If this process ends meanwhile, the group goes on by itself.
         let end = SystemClock().wallClock.milliseconds + (waitLimit + .seconds(30)).wholeMilliseconds
-        try link.person.ask { $0.setPause(of: link.group, "\(end)", completion: $1) }
+        try group.person.ask { $0.setPause(of: group.name, "\(end)", completion: $1) }
         let result = Result {
-            guard case .idle(let removed) = try fence.awaitIdle(link.person, link.coordinator) else {
+            guard case .idle(let removed) = try fence.awaitIdle(group.person, group.coordinator) else {
                 throw Problem(
                     """
                     Members keep their partitions in spite of the pause. The group goes on as before, and no offset was moved. Stop its
@@ -311,7 +311,7 @@ enum PausedGroup {
             return removed.count
         }
         do throws(ClientError) {
-            try link.person.ask { $0.setPause(of: link.group, nil, completion: $1) }
+            try group.person.ask { $0.setPause(of: group.name, nil, completion: $1) }
         } catch {
             // What became of the offsets matters more.
             let outcome = (try? result.get()) == nil ? "No offset was moved" : "The offsets were moved"

@@ -8,7 +8,7 @@ enum GroupPage {
     static func show(_ visit: Visit) throws -> Reply {
         let name = visit.query["name"]
         if let form = visit.form { return try change(name, form["action"], visit) }
-        let report = try GroupLink.open(name, visit.person) { try $0.lag() }
+        let report = try VisitedGroup.open(name, visit.person) { try $0.lag() }
         let verdict = GroupVerdict(report, now: SystemClock().wallClock)
         let body: Html = """
             \(Layout.path(("Groups", "groups")))

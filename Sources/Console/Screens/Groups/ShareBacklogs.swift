@@ -37,8 +37,8 @@ struct ShareBacklogs {
         }
         var letters: [String: DeadLetterTopic] = [:]
         for name in names where SystemClock().now < end {
-            let offsets: [ShareOffset]? = try? GroupLink.open(name, person) { link in
-                try link.person.ask { $0.shareOffsets(link.coordinator.value, completion: $1) }
+            let offsets: [ShareOffset]? = try? VisitedGroup.open(name, person) { group in
+                try group.person.ask { $0.shareOffsets(group.coordinator.value, completion: $1) }
             }
             var backlog = Backlog()
             let ages = person.ages(of: (offsets ?? []).filter { $0.lag ?? 0 > 0 }.map { ($0.partition, $0.start) })

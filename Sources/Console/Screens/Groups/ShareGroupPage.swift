@@ -23,7 +23,7 @@ enum ShareGroupPage {
 
     static func show(_ visit: Visit) throws -> Reply {
         let name = visit.query["name"]
-        let report = try GroupLink.open(name, visit.person) { try make($0) }
+        let report = try VisitedGroup.open(name, visit.person) { try make($0) }
         let letters = report.letters?.link ?? "–"
         let body: Html = """
             \(Layout.path(("Groups", "groups")))
@@ -44,16 +44,16 @@ enum ShareGroupPage {
         return .page(Page(title: "Share group \(name)", section: .groups, body: body, isLive: true))
     }
 
-    private static func make(_ link: GroupLink) throws -> Report {
-        let progress = try GroupLagReport(link.coordinator, link.person)
-        let records: [ShareRecords] = try link.person.ask { $0.shareRecords(of: link.group, completion: $1) }
+    private static func make(_ group: VisitedGroup) throws -> Report {
+        let progress = try GroupLagReport(group.coordinator, group.person)
+        let records: [ShareRecords] = try group.person.ask { $0.shareRecords(of: group.name, completion: $1) }
         // Whoever must not see the settings or the topic sees the rest.
-        let settings: [ConfigEntry]? = try? link.person.ask { $0.describeConfigs(.group(link.group), completion: $1) }
+        let settings: [ConfigEntry]? = try? group.person.ask { $0.describeConfigs(.group(group.name), completion: $1) }
         let topic = settings?[DeadLetterTopic.nameKey] ?? ""
         return Report(
             progress: progress, records: Dictionary(records.filter(\.isCounted).map { ($0.partition, $0) }) { first, _ in first },
             losses: records.flatMap { records in records.losses.map { (records.partition, $0) } },
-            letters: topic.isEmpty ? nil : try? DeadLetterTopic(topic, link.person))
+            letters: topic.isEmpty ? nil : try? DeadLetterTopic(topic, group.person))
     }
 
     // MARK: Why it waits

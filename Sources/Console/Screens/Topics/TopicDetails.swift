@@ -102,7 +102,9 @@ enum TopicDetails {
         var (lags, asked) = ([String: Int](), 0)
         for group in groups where SystemClock().now < end {
             asked += 1
-            let found = try? GroupLink.open(group.id, person) { try GroupPositions($0.coordinator, person, topics: [topic.name]) }
+            let found = try? VisitedGroup.open(group.id, person) {
+                try GroupPositions($0.coordinator, person, topics: [topic.name])
+            }
             guard let found, !found.positions.isEmpty else { continue }
             lags[group.id] = Int(found.positions.values.reduce(0) { $0 + $1.lag })
         }

@@ -1,19 +1,19 @@
-// The connection to the coordinator of one group, for the time of a request.
+// A group with the connection to its coordinator, for the time of a request.
 
 import Basics
 import Client
 
-struct GroupLink: Sendable {
-    let group: String
+struct VisitedGroup: Sendable {
+    let name: String
     let person: Person
     let coordinator: Confined<CoordinatorClient>
 
     /// Calls `body` with a connection to the coordinator, which ends with the call.
-    static func open<Value>(_ group: String, _ person: Person, _ body: (GroupLink) throws -> Value) throws -> Value {
-        guard !group.isEmpty else { throw Problem("The address of this page lacks the name of a group.", status: 404) }
-        let link = person.link(to: group)
-        defer { link.close() }
-        return try body(GroupLink(group: group, person: person, coordinator: link))
+    static func open<Value>(_ name: String, _ person: Person, _ body: (VisitedGroup) throws -> Value) throws -> Value {
+        guard !name.isEmpty else { throw Problem("The address of this page lacks the name of a group.", status: 404) }
+        let coordinator = person.coordinator(of: name)
+        defer { coordinator.close() }
+        return try body(VisitedGroup(name: name, person: person, coordinator: coordinator))
     }
 
     func committed() throws -> [CommittedOffset] {
