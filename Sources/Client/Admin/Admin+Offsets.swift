@@ -116,20 +116,20 @@ extension Admin {
         withMetadata(of: items.map(\.0.topic), orFail: completion) { metadata in
             var groups: [(node: NodeId, items: [(TopicPartition, Item)])] = []
             var found: [FoundOffset] = []
-            for item in items {
-                guard let node = metadata.leader(of: item.0) else {
-                    let topicError = metadata[item.0.topic]?.error ?? .unknownTopicOrPartition
+            for (partition, item) in items {
+                guard let node = metadata.leader(of: partition) else {
+                    let topicError = metadata[partition.topic]?.error ?? .unknownTopicOrPartition
                     let code: ErrorCode =
                         topicError.isError
                         ? topicError
-                        : metadata[item.0.topic]?[item.0.partition] == nil ? .unknownTopicOrPartition : .leaderNotAvailable
-                    found.append(FoundOffset(item.0, .none, code: code))
+                        : metadata[partition.topic]?[partition.partition] == nil ? .unknownTopicOrPartition : .leaderNotAvailable
+                    found.append(FoundOffset(partition, .none, code: code))
                     continue
                 }
                 if let index = groups.firstIndex(where: { $0.node == node }) {
-                    groups[index].items.append(item)
+                    groups[index].items.append((partition, item))
                 } else {
-                    groups.append((node, [item]))
+                    groups.append((node, [(partition, item)]))
                 }
             }
             // A failure does not wait for leaders that may be silent.
@@ -152,6 +152,9 @@ extension Admin {
 /// Finds offsets until each has a final result. A request may contain a partition only once, so several specs of one partition
 /// need several requests.
 private final class OffsetsJob {
+    /// A spec with its place in `specs`.
+    private typealias Question = (index: Int, spec: OffsetSpec)
+
     private let admin: Admin
     private let specs: [(TopicPartition, OffsetSpec)]
     private let readsCommitted: Bool
@@ -172,14 +175,14 @@ private final class OffsetsJob {
 
     func start() {
         var seen: Set<TopicPartition> = []
-        var round: [(TopicPartition, (Int, OffsetSpec))] = []
-        for (index, spec) in specs.enumerated() where found[index] == nil && seen.insert(spec.0).inserted {
-            round.append((spec.0, (index, spec.1)))
+        var round: [(TopicPartition, Question)] = []
+        for (index, (partition, spec)) in specs.enumerated() where found[index] == nil && seen.insert(partition).inserted {
+            round.append((partition, (index, spec)))
         }
         guard !round.isEmpty else {
             return completion(.success(specs.indices.compactMap { found[$0] }))
         }
-        let byPartition = Dictionary(round.map { ($0.0, $0.1) }) { first, _ in first }
+        let byPartition = Dictionary(round) { first, _ in first }
         admin.byLeader(round) { [self] result in
             switch result {
             case .failure(let error): completion(.failure(error))
@@ -190,7 +193,7 @@ private final class OffsetsJob {
         }
     }
 
-    private func handleResults(_ parts: [FoundOffset], _ asked: [TopicPartition: (Int, OffsetSpec)]) {
+    private func handleResults(_ parts: [FoundOffset], _ asked: [TopicPartition: Question]) {
         var mustWait = false
         for part in parts {
             guard let (index, spec) = asked[part.partition] else { continue }
@@ -209,7 +212,7 @@ private final class OffsetsJob {
         _ = admin.client.loop.schedule(at: admin.client.loop.now + .milliseconds(100)) { self.start() }
     }
 
-    private func request(_ items: [(TopicPartition, (Int, OffsetSpec))]) -> ListOffsetsRequest {
+    private func request(_ items: [(TopicPartition, Question)]) -> ListOffsetsRequest {
         ListOffsetsRequest {
             $0.replicaId = -1
             $0.isolationLevel = readsCommitted ? 1 : 0
@@ -220,7 +223,7 @@ private final class OffsetsJob {
                     $0.partitions = topic.items.map { number, item in
                         ListOffsetsRequest.ListOffsetsPartition {
                             $0.partitionIndex = number
-                            $0.timestamp = item.1.wireValue
+                            $0.timestamp = item.spec.wireValue
                         }
                     }
                 }

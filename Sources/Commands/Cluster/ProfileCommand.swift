@@ -114,13 +114,16 @@ package enum ProfileCommand {
     @Sendable private static func runList(_ arguments: Arguments) throws {
         let profiles = try Profiles()
         let current = profiles.current
-        let rows = try profiles.names.map { name in (name, try Arguments.properties(ofFile: profiles.path(of: name))) }
+        let rows = try profiles.names.map { (name: $0, properties: try Arguments.properties(ofFile: profiles.path(of: $0))) }
         try Listing(
-            rows, .both("PROFILE", "name") { .string($0.0) },
-            .both("USED", "current", { .bool($0.0 == current) }, cell: { $0.0 == current ? "yes" : "-" }),
-            .json("properties") { .object($0.1.filter { !isSecret($0.key) }.sorted(by: <).map { ($0.key, .string($0.value)) }) },
-            .table("BROKERS") { $0.1["bootstrap.servers"] ?? "-" }, .table("PROTOCOL") { $0.1["security.protocol"] ?? "PLAINTEXT" },
-            .table("USER") { $0.1["sasl.username"] ?? "-" }
+            rows, .both("PROFILE", "name") { .string($0.name) },
+            .both("USED", "current", { .bool($0.name == current) }, cell: { $0.name == current ? "yes" : "-" }),
+            .json("properties") {
+                .object($0.properties.filter { !isSecret($0.key) }.sorted(by: <).map { ($0.key, .string($0.value)) })
+            },
+            .table("BROKERS") { $0.properties["bootstrap.servers"] ?? "-" },
+            .table("PROTOCOL") { $0.properties["security.protocol"] ?? "PLAINTEXT" },
+            .table("USER") { $0.properties["sasl.username"] ?? "-" }
         ).print(arguments)
     }
 

@@ -263,8 +263,8 @@ enum GroupReset {
         let texts = group.members.prefix(5).map { member in
             let name = "\(member.clientId) at \(member.address)"
             guard let known = history.members[member.id], let silence = known.silence else { return name }
-            let times = (TimeExpression.text(silence), TimeExpression.text(known.sessionTimeout))
-            return "\(name) (last heard \(times.0) ago, removed after \(times.1))"
+            let (heard, removal) = (TimeExpression.text(silence), TimeExpression.text(known.sessionTimeout))
+            return "\(name) (last heard \(heard) ago, removed after \(removal))"
         }
         return ": " + texts.joined(separator: ", ") + (group.members.count > 5 ? " and \(group.members.count - 5) more" : "")
     }

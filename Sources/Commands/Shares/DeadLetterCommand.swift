@@ -143,13 +143,15 @@ package enum DeadLetterCommand {
         let session = try Session(arguments)
         let topic = try topic(arguments, session)
         let isPartial = arguments.has("--redriven")
-        let cuts = topic.partitions.map { ($0.partition, isPartial ? min($0.redriven, $0.end) : $0.end, $0.start) }
-            .filter { $0.1 > $0.2 }
-        let count = cuts.reduce(0) { $0 + ($1.1 - $1.2) }
+        let cuts = topic.partitions.map {
+            (partition: $0.partition, start: $0.start, end: isPartial ? min($0.redriven, $0.end) : $0.end)
+        }
+        .filter { $0.end > $0.start }
+        let count = cuts.reduce(0) { $0 + ($1.end - $1.start) }
         guard !cuts.isEmpty else { return session.printDiagnostic("there are no dead letters to delete in \(topic.name)") }
         let waiting = isPartial ? "" : ", of which \(topic.waitingCount) were not brought back"
         try arguments.confirm("Delete \(count) dead letters of \(topic.name)\(waiting)?")
-        let outcomes: [FoundOffset] = try session.admin { $0.deleteRecords(cuts.map { ($0.0, $0.1) }, completion: $1) }
+        let outcomes: [FoundOffset] = try session.admin { $0.deleteRecords(cuts.map { ($0.partition, $0.end) }, completion: $1) }
         if let error = outcomes.lazy.compactMap(\.error).first { throw Failure(error) }
         session.printDiagnostic("deleted \(count) dead letters of \(topic.name)")
     }

@@ -58,11 +58,11 @@ struct AmqpPlace {
     /// `object` is what the API says of the place.
     func page(_ tab: Tab, _ object: ApiObject, _ body: Html, status: Int = 200) -> Reply {
         let links = tabs(object).map { Layout.menuItem($0.rawValue, "\(address($0))", isCurrent: $0 == tab) }
-        let list = kind == .queue ? ("Queues", "queues") : ("Exchanges", "exchanges")
+        let list: (text: String, address: String) = kind == .queue ? ("Queues", "queues") : ("Exchanges", "exchanges")
         let marks = [Layout.mark(.note, object["type"].text)] + object.marks("durable", "auto_delete", "exclusive", "internal")
         let title = isDefaultExchange ? "The default exchange" : name
         let whole: Html = """
-            \(host == "/" ? Layout.path(list) : Layout.path(list, (host, "\(list.1)?vhost=\(Query.encoded(host))")))
+            \(host == "/" ? Layout.path(list) : Layout.path(list, (host, "\(list.address)?vhost=\(Query.encoded(host))")))
             <div class="title"><h1>\(title)</h1><span>\(marks.joined(by: " "))</span></div>
             <nav class="tabs" aria-label="This \(kind.rawValue)"><ul>\(links)</ul></nav>
             \(body)
