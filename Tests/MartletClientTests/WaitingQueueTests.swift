@@ -35,4 +35,25 @@ import Testing
         steps.run()
         #expect(try await reader.value == 2)
     }
+
+    @Test(arguments: [true, false]) func `a cancelled reader gets nil`(isWaiting: Bool) async throws {
+        let steps = StepByStep()
+        let inbox = WaitingQueue<Int, ClusterError>()
+        let reader = Task(executorPreference: steps) { try await inbox.next() }
+        if isWaiting { steps.run() }
+        reader.cancel()
+        steps.run()
+        #expect(try await reader.value == nil)
+    }
+
+    @Test func `the first end counts, and comes after the values`() async throws {
+        let inbox = WaitingQueue<Int, CancellationError>()
+        inbox.put(2)
+        inbox.put(1, before: { _ in true })
+        inbox.end(CancellationError())
+        inbox.end()
+        #expect(try await inbox.next() == 1)
+        #expect(try await inbox.next() == 2)
+        await #expect(throws: CancellationError.self) { try await inbox.next() }
+    }
 }
