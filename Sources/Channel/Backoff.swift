@@ -1,27 +1,36 @@
-// The delay between attempts grows exponentially, with jitter so that many clients do not reconnect at the same time.
+// The delay between attempts grows exponentially. Jitter is for connections, so that many clients do not reconnect at the same time.
 
 /// Computes the delay before each retry.
 package struct Backoff: Sendable {
     private let lowest: Duration
     private let highest: Duration
+    private let growthPercent: Int
+    /// The delay after the next failure, without jitter. `lowest <= delay <= highest`.
+    package private(set) var delay: Duration
     /// Consecutive failures.
     package private(set) var failures = 0
 
-    /// The delay starts at `lowest`, doubles with each failure and ends at `highest`. Each delay varies by 20% (KIP-144,
-    /// KIP-580).
-    package init(from lowest: Duration = .milliseconds(50), to highest: Duration = .seconds(1)) {
-        self.lowest = lowest
-        self.highest = highest
+    /// The delay starts at `lowest`, grows by `growthPercent` with each failure and ends at `highest`. By default it doubles.
+    package init(from lowest: Duration = .milliseconds(50), to highest: Duration = .seconds(1), growthPercent: Int = 100) {
+        (self.lowest, self.highest, self.growthPercent) = (min(lowest, highest), highest, growthPercent)
+        delay = self.lowest
     }
 
+    /// A delay that does not grow.
+    package init(fixed delay: Duration) { self.init(from: delay, to: delay) }
+
     /// Records a failure and returns the delay before the next attempt.
-    package mutating func next(_ random: inout some RandomNumberGenerator) -> Duration {
-        let doubled = lowest * (1 << min(failures, 20))
+    package mutating func next() -> Duration {
         failures += 1
-        let base = min(doubled, highest)
-        return base * Double.random(in: 0.8...1.2, using: &random)
+        defer { delay = min(delay * (100 + growthPercent) / 100, highest) }
+        return delay
+    }
+
+    /// Records a failure and returns the delay before the next attempt, varied by 20% (KIP-144, KIP-580).
+    package mutating func next(_ random: inout some RandomNumberGenerator) -> Duration {
+        next() * Double.random(in: 0.8...1.2, using: &random)
     }
 
     /// Records a success.
-    package mutating func reset() { failures = 0 }
+    package mutating func reset() { (delay, failures) = (lowest, 0) }
 }

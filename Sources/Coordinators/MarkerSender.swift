@@ -6,6 +6,7 @@
 // arrive when the producer has begun its next one, and end that, too. Owner: the loop of the coordinator.
 
 import Basics
+import Channel
 import ClusterImage
 import Coordination
 import Environment
@@ -37,7 +38,7 @@ final class MarkerSender {
     /// Partitions that one request names.
     private static let requestMax = 5000
     /// Time before a marker is sent again.
-    private static let retryDelay: Duration = .milliseconds(50)
+    private static let backoff = Backoff(fixed: .milliseconds(50))
 
     private let context: LoopContext
     private let transactions: CoordinatorDriver<TransactionCoordinator>
@@ -91,7 +92,7 @@ final class MarkerSender {
 
     private func retry(_ transaction: MarkedTransaction, _ partitions: Set<TopicPartition>) {
         guard !partitions.isEmpty else { return }
-        _ = context.loop.schedule(at: context.loop.now + MarkerSender.retryDelay) { [weak self] in
+        _ = context.loop.schedule(at: context.loop.now + MarkerSender.backoff.delay) { [weak self] in
             self?.route(transaction, partitions)
         }
     }

@@ -4,6 +4,7 @@
 // Owner: the loop.
 
 package import Basics
+import Channel
 import ClusterImage
 import Configuration
 package import Environment
@@ -23,6 +24,7 @@ package final class LoopDelays {
 
     /// A target that waits for its replicas holds up the replies behind it for no longer.
     private static let releaseTimeoutMs: Int32 = 1000
+    private static let storeBackoff = Backoff(from: .milliseconds(2), to: .milliseconds(250), growthPercent: 50)
 
     let context: LoopContext
     private let loops: PerLoop<LoopDelays>
@@ -63,16 +65,18 @@ package final class LoopDelays {
 
     /// Tries until the parcel is committed, or the time is over.
     package func store(_ parcel: Parcel, within timeout: Duration, then: @escaping (Bool) -> Void) {
-        store(parcel, until: context.loop.now + timeout, retryDelay: .milliseconds(2), then)
+        store(parcel, until: context.loop.now + timeout, LoopDelays.storeBackoff, then)
     }
 
-    private func store(_ parcel: Parcel, until deadline: Instant, retryDelay: Duration, _ then: @escaping (Bool) -> Void) {
+    private func store(_ parcel: Parcel, until deadline: Instant, _ backoff: Backoff, _ then: @escaping (Bool) -> Void) {
         let finish = { [self] (reply: DelayReply) in
             // A waiting log cannot tell whether it has a parcel without a producer id.
             let mayRepeat = reply == .again || (reply == .unknown && parcel.records.header.hasProducerId)
-            guard mayRepeat, context.loop.now + retryDelay < deadline, !context.node.isStopping else { return then(reply == .done) }
-            _ = context.loop.schedule(at: context.loop.now + retryDelay) { [self] in
-                store(parcel, until: deadline, retryDelay: min(retryDelay * 3 / 2, .milliseconds(250)), then)
+            var backoff = backoff
+            let delay = backoff.next()
+            guard mayRepeat, context.loop.now + delay < deadline, !context.node.isStopping else { return then(reply == .done) }
+            _ = context.loop.schedule(at: context.loop.now + delay) { [self, backoff] in
+                store(parcel, until: deadline, backoff, then)
             }
         }
         guard let place = place(of: parcel) else {
@@ -115,10 +119,8 @@ package final class LoopDelays {
 
     /// Asks the leader of a partition.
     func ask(_ request: DelayRequest, of place: DelayTarget, within timeout: Duration, _ then: @escaping (DelayReply) -> Void) {
-        guard let leader = context.view.image.topics[place.id]?.partitions[place.partition]?.leader, leader != .none, !isClosed
-        else {
-            return then(.again)
-        }
+        guard let leader = context.peers.leader(of: place.partition, in: place.id), !isClosed else { return then(.again) }
+        // The `here` of `peers.ask` would need the request encoded, which copies its records.
         guard leader != context.node.nodeId else { return receive(request, within: timeout, then: then) }
         let message = WriteShareGroupStateRequest { $0.delays = request.encoded }
         context.peers.ask(leader, message, request.kind == .release ? .released : .delayed, timeout: timeout) { response in

@@ -5,6 +5,7 @@
 // Owner: the loop of the queues. It ends with the state of its log.
 
 import Basics
+import Channel
 import Configuration
 import Environment
 import Metadata
@@ -25,7 +26,7 @@ final class Releases {
     /// The owner of this object. Closures that wait have references of their own.
     private unowned let log: WaitingLog
     /// Targets whose release is committed, and waits for room.
-    private var ready: ArraySlice<(target: DelayTarget, failures: Int)> = []
+    private var ready: ArraySlice<(target: DelayTarget, backoff: Backoff)> = []
     private var sentBytes = 0
     /// Targets whose last release has arrived, which the log does not say yet, and since when there are some.
     private var arrived: Set<DelayTarget> = []
@@ -116,19 +117,19 @@ final class Releases {
 
     /// The log has committed the releases of these targets.
     func send(_ targets: [DelayTarget]) {
-        ready += targets.map { ($0, 0) }
+        ready += targets.map { ($0, Backoff(from: .milliseconds(20), to: .milliseconds(500))) }
         sendReady()
     }
 
     private func sendReady() {
-        while sentBytes < Releases.sentMax, let (id, failures) = ready.popFirst() {
+        while sentBytes < Releases.sentMax, let (id, backoff) = ready.popFirst() {
             guard let target = log.state.targets[id], let release = target.release else { continue }
             let (byteCount, knownAt) = (release.byteCount, target.knownAt)
             sentBytes += byteCount
             let finish = { [self, log, generation = log.generation] (reply: DelayReply) in
                 guard generation == log.generation else { return }
                 sentBytes -= byteCount
-                reply == .done ? arrive(id, count: Int(release.count)) : retry(id, failures + 1, reply)
+                reply == .done ? arrive(id, count: Int(release.count)) : retry(id, backoff, reply)
                 sendReady()
             }
             log.read(Gathering(release, at: max(context.node.wallClock, Timestamp(milliseconds: release.last.due)))) {
@@ -149,8 +150,10 @@ final class Releases {
         log.wake()
     }
 
-    private func retry(_ target: DelayTarget, _ failures: Int, _ reply: DelayReply) {
-        if failures > 20 {
+    private func retry(_ target: DelayTarget, _ backoff: Backoff, _ reply: DelayReply) {
+        var backoff = backoff
+        let delay = backoff.next()
+        if backoff.failures > 20 {
             let name = context.view.topic(target.id).map { "\($0.name)-\(target.partition)" } ?? "an exchange of AMQP"
             let reason =
                 reply == .refused ? "it is a full queue" : "it has no leader, too few replicas in sync, or no room on a disk"
@@ -158,8 +161,8 @@ final class Releases {
                 "log", "delayed records are due, and their target does not take them; trying again",
                 [("target", name), ("reason", reason)], atMostEvery: .seconds(30))
         }
-        log.after(.milliseconds(min(10 << min(failures, 10), 500))) { [self] in
-            ready.append((target, failures))
+        log.after(delay) { [self, backoff] in
+            ready.append((target, backoff))
             sendReady()
         }
     }

@@ -1,5 +1,9 @@
 // The one way in which a broker asks another one, or itself: who leads a partition or coordinates a key, where that broker is, and what
-// it responds. A question is sent once. Without a response the caller gets nil, and asks again after a delay, when another broker may lead.
+// it responds.
+//
+// The rule for retries: a question is sent once, and without a response the caller gets nil. Only the caller knows whether the question may
+// be repeated, and until when. It waits for the next delay of its `Backoff`, without jitter, and then finds the leader again, since another
+// broker may lead by then. After a success the delay is the lowest again.
 //
 // Owner: one loop.
 
@@ -29,6 +33,12 @@ package final class BrokerPeers {
     /// Nil if the partition has no leader, or does not exist.
     package func leader(of partition: TopicPartition) -> NodeId? {
         let leader = image().topic(named: partition.topic)?.partitions[partition.partition]?.leader
+        return leader == NodeId.none ? nil : leader
+    }
+
+    /// Nil if the partition has no leader, or does not exist.
+    package func leader(of partition: Int32, in topicId: Uuid) -> NodeId? {
+        let leader = image().topics[topicId]?.partitions[partition]?.leader
         return leader == NodeId.none ? nil : leader
     }
 

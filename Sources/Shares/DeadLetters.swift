@@ -4,6 +4,7 @@
 // Owner: the loop of the group.
 
 import Basics
+import Channel
 import ClusterImage
 import Configuration
 import Environment
@@ -16,8 +17,6 @@ import Replication
 import WireProtocol
 
 final class DeadLetters {
-    private static let retryDelayMin = Duration.seconds(1)
-    private static let retryDelayMax = Duration.seconds(30)
     /// Records of one request.
     private static let countMax = 500
     /// The key of a group that names its topic.
@@ -27,7 +26,7 @@ final class DeadLetters {
     /// run.
     private unowned let partition: SharePartitionLeader
     private var isBusy = false
-    private var retryDelay = DeadLetters.retryDelayMin
+    private var backoff = Backoff(from: .seconds(1), to: .seconds(30))
     /// Fewer than `countMax` after the topic has refused a request for its size.
     private var count = DeadLetters.countMax
     /// Why the last attempt failed; nil after a success.
@@ -166,7 +165,8 @@ final class DeadLetters {
         switch code {
         case .none:
             isBusy = false
-            (retryDelay, count, problem) = (DeadLetters.retryDelayMin, DeadLetters.countMax, nil)
+            backoff.reset()
+            (count, problem) = (DeadLetters.countMax, nil)
             partition.group.localGroups.counters.deadLetters += written
             partition.handle(partition.window.finishDeadLetters(range, partition.moment))
         case .messageTooLarge where count > 1:
@@ -188,11 +188,10 @@ final class DeadLetters {
                 [("group", partition.group.id), ("partition", "\(partition.replica.id)"), ("reason", reason)],
                 atMostEvery: .seconds(30))
         }
-        _ = partition.loop.schedule(at: partition.loop.now + retryDelay) { [self, partition] in
+        _ = partition.loop.schedule(at: partition.loop.now + backoff.next()) { [self, partition] in
             guard !partition.isClosed else { return }
             isBusy = false
             begin()
         }
-        retryDelay = min(retryDelay * 2, DeadLetters.retryDelayMax)
     }
 }

@@ -4,6 +4,7 @@
 // Owner: the loop of the group.
 
 import Basics
+import Channel
 import ClusterImage
 import Configuration
 import Coordination
@@ -43,7 +44,7 @@ final class SharePartitionLeader {
     /// Completions of the acknowledgements in the write in flight; empty unless `window.isWriting`.
     private var inFlight: [(ShareResult) -> Void] = []
     private var timer: (token: TimerToken, deadline: Instant)?
-    private var writeRetry: Duration = SharePartitionLeader.retryDelayMin
+    private var writeBackoff = Backoff(from: .milliseconds(100), to: .seconds(10))
     private var isWaitingToRetry = false
     private var lastWrite = Instant(nanoseconds: .min)
     /// Until then the last stored write counts as proof that no other broker leads the partition.
@@ -65,8 +66,7 @@ final class SharePartitionLeader {
     /// Why the pool could not read the next ones, until a member has got the error.
     var traitsError: ErrorCode?
 
-    private static let retryDelayMin = Duration.milliseconds(100)
-    private static let retryDelayMax = Duration.seconds(10)
+    private static let loadBackoff = Backoff(fixed: .milliseconds(100))
     private static let confirmationTime = Duration.seconds(1)
 
     init(_ group: LocalShareGroup, _ key: TopicIdPartition, _ replica: Partition, _ leaderEpoch: LeaderEpoch) {
@@ -105,7 +105,7 @@ final class SharePartitionLeader {
     }
 
     private func loadLater() {
-        _ = loop.schedule(at: loop.now + SharePartitionLeader.retryDelayMin) { [weak self] in
+        _ = loop.schedule(at: loop.now + SharePartitionLeader.loadBackoff.delay) { [weak self] in
             if let self, !isClosed { load() }
         }
     }
@@ -288,7 +288,7 @@ final class SharePartitionLeader {
         let returned = window.finishWrite(isStored: code == .none, moment)
         for completion in finished { completion(result) }
         if code == .none {
-            writeRetry = SharePartitionLeader.retryDelayMin
+            writeBackoff.reset()
             confirmedUntil = min(
                 loop.now + SharePartitionLeader.confirmationTime, lastWrite + group.localGroups.confirmationAgeMax)
             if !wasConfirmed { group.serveParked() }
@@ -297,11 +297,10 @@ final class SharePartitionLeader {
                 "share", "cannot store the state of a share partition; trying again",
                 [("group", group.id), ("partition", "\(replica.id)"), ("code", "\(code)")], atMostEvery: .seconds(10))
             isWaitingToRetry = true
-            _ = loop.schedule(at: loop.now + writeRetry) { [weak self] in
+            _ = loop.schedule(at: loop.now + writeBackoff.next()) { [weak self] in
                 self?.isWaitingToRetry = false
                 self?.update()
             }
-            writeRetry = min(writeRetry * 2, SharePartitionLeader.retryDelayMax)
         }
         handle(returned)
         group.removeIfUnused(self)

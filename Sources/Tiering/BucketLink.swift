@@ -5,6 +5,7 @@
 
 import Basics
 import Bytes
+import Channel
 import Configuration
 import Environment
 import Log
@@ -23,7 +24,7 @@ final class BucketLink {
         var error: BucketError
         var since: Instant
         var last: Instant
-        var delay = Duration.zero
+        var backoff: Backoff
         var retryAt: Instant
         var isOfUpload = false
     }
@@ -127,14 +128,16 @@ final class BucketLink {
     }
 
     func record(_ error: BucketError, of operation: Operation, _ topic: String) {
-        var trouble = troubles[operation] ?? Trouble(error: error, since: now, last: now, retryAt: now)
+        var trouble =
+            troubles[operation]
+            ?? Trouble(
+                error: error, since: now, last: now, backoff: Backoff(from: delays.lowerBound, to: delays.upperBound), retryAt: now)
         (trouble.error, trouble.last) = (error, now)
         if error.kind == .busy { concurrency = max(1, concurrency / 2) }
         // These are of one object, and others can be used.
         if trouble.retryAt <= now, ![.notFound, .frozen, .localFailure].contains(error.kind) {
-            trouble.delay = min(max(trouble.delay * 2, delays.lowerBound), delays.upperBound)
-            trouble.retryAt =
-                now + (operation == .read || operation == .list ? min(trouble.delay, BucketLink.readPauseMax) : trouble.delay)
+            let delay = trouble.backoff.next()
+            trouble.retryAt = now + (operation == .read || operation == .list ? min(delay, BucketLink.readPauseMax) : delay)
         }
         troubles[operation] = trouble
         let fields = [("operation", operation.rawValue), ("topic", topic), ("reason", error.detail), ("help", error.remedy)]

@@ -267,6 +267,23 @@ import WireProtocol
         backoff.reset()
         #expect(backoff.next(&random) <= .milliseconds(120))
     }
+
+    @Test(
+        arguments: [
+            (Backoff(from: .milliseconds(2), to: .milliseconds(10)), [2000, 4000, 8000, 10_000, 10_000]),
+            (Backoff(from: .milliseconds(2), to: .milliseconds(10), growthPercent: 50), [2000, 3000, 4500, 6750, 10_000]),
+            (Backoff(from: .milliseconds(2), to: .milliseconds(1)), [1000, 1000]),
+            (Backoff(fixed: .milliseconds(2)), [2000, 2000]),
+        ] as [(Backoff, [Int])]) func `back-off without jitter has exact delays`(backoff: Backoff, microseconds: [Int])
+    {
+        var backoff = backoff
+        let delays = microseconds.map { _ in backoff.next() }
+        #expect(delays == microseconds.map { Duration.microseconds($0) })
+        #expect(backoff.failures == microseconds.count)
+        backoff.reset()
+        #expect(backoff.delay == delays[0])
+        #expect(backoff.failures == 0)
+    }
 }
 
 /// Records the calls of a completion.

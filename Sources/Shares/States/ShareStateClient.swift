@@ -4,6 +4,7 @@
 // Owner: a loop.
 
 import Basics
+import Channel
 import ClusterImage
 import Coordinators
 import Environment
@@ -126,7 +127,7 @@ private final class ShareStateSender<Request: ShareStateRequest> {
         let question: Question
         let deadline: Instant
         let completion: (Outcome) -> Void
-        var retryDelay: Duration = .milliseconds(20)
+        var backoff = Backoff(from: .milliseconds(20), to: .seconds(1))
 
         init(_ key: SharePartitionKey, _ question: Question, deadline: Instant, _ completion: @escaping (Outcome) -> Void) {
             self.key = key
@@ -148,7 +149,6 @@ private final class ShareStateSender<Request: ShareStateRequest> {
 
     /// Time after which a call fails if no coordinator has decided it.
     private static var timeout: Duration { .seconds(15) }
-    private static var retryDelayMax: Duration { .seconds(1) }
     /// Calls that may wait. More than one for each partition that this node leads is rare.
     private static var waitingMax: Int { 100_000 }
     /// Partitions that one request names.
@@ -227,9 +227,9 @@ private final class ShareStateSender<Request: ShareStateRequest> {
     /// Tries again after a delay, or gives up at the deadline.
     private func retry(_ pending: Pending, _ code: ErrorCode) {
         let loop = context.loop
-        guard loop.now + pending.retryDelay < pending.deadline else { return finish(pending, .failure(ShareStateError(code))) }
-        _ = loop.schedule(at: loop.now + pending.retryDelay) { [weak self] in self?.begin(pending) }
-        pending.retryDelay = min(pending.retryDelay * 2, ShareStateSender.retryDelayMax)
+        let delay = pending.backoff.next()
+        guard loop.now + delay < pending.deadline else { return finish(pending, .failure(ShareStateError(code))) }
+        _ = loop.schedule(at: loop.now + delay) { [weak self] in self?.begin(pending) }
     }
 
     private func finish(_ pending: Pending, _ result: Outcome) {
