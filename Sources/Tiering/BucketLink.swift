@@ -30,7 +30,7 @@ final class BucketLink {
     }
 
     let context: LoopContext
-    let bucket: any Bucket
+    let store: any Bucket
     let prefix: String
     private var troubles: [Operation: Trouble] = [:]
     private let delays: ClosedRange<Duration>
@@ -40,8 +40,8 @@ final class BucketLink {
     private(set) var concurrency = BucketLink.concurrencyMax
     var isClosed = false
 
-    init(_ context: LoopContext, _ bucket: any Bucket) {
-        (self.context, self.bucket, prefix) = (context, bucket, context.node.identity.clusterId + "/")
+    init(_ context: LoopContext, _ store: any Bucket) {
+        (self.context, self.store, prefix) = (context, store, context.node.identity.clusterId + "/")
         let limits = ["ms", "max.ms"].map {
             Duration.milliseconds(
                 Int64(min(context.node.configuration.int("remote.log.manager.task.retry.backoff." + $0), 300_000)))
@@ -71,7 +71,7 @@ final class BucketLink {
         }
         traffic[topic, default: BucketSample.Traffic()].requests[request.operation, default: 0] += 1
         let back = Confined(finish, to: context.loop)
-        bucket.send(request.below(prefix)) { result in
+        store.send(request.below(prefix)) { result in
             let value = result.map(read)
             back.confinement.post { back.value(value) }
         }

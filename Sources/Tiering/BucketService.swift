@@ -29,7 +29,7 @@ package final class BucketService {
     private static let visitsPerTick = 250
 
     let context: LoopContext
-    let link: BucketLink
+    let bucket: BucketLink
     private(set) lazy var ownership = Ownership(self)
     private(set) lazy var listings = Listings(self)
     private(set) lazy var downloads = Downloads(self)
@@ -46,8 +46,8 @@ package final class BucketService {
     private var unvisited: [TopicIdPartition] = []
     private var (isTicking, hasView) = (false, false)
 
-    package init(_ context: LoopContext, _ bucket: any Bucket, offsets: @escaping OffsetSource) {
-        (self.context, link, savedOffsets) = (context, BucketLink(context, bucket), offsets)
+    package init(_ context: LoopContext, _ store: any Bucket, offsets: @escaping OffsetSource) {
+        (self.context, bucket, savedOffsets) = (context, BucketLink(context, store), offsets)
     }
 
     var now: Instant { context.loop.now }
@@ -107,7 +107,7 @@ package final class BucketService {
     }
 
     private func tick() {
-        guard !link.isClosed else { return }
+        guard !bucket.isClosed else { return }
         _ = context.loop.schedule(at: now + BucketService.tickInterval * (topics.isEmpty ? 5 : 1)) { [weak self] in self?.tick() }
         guard context.node.brokerEpoch >= 0, !context.node.isStopping else { return }
         ownership.check()
@@ -136,16 +136,16 @@ package final class BucketService {
     }
 
     package func close() {
-        link.isClosed = true
+        bucket.isClosed = true
         downloads.close()
     }
 
     /// Nil on a node that has nothing to do with a bucket.
     package var sample: BucketSample? {
         guard isTicking else { return nil }
-        link.traffic = link.traffic.filter { $0.key.isEmpty || context.view.topic($0.key) != nil }
+        bucket.traffic = bucket.traffic.filter { $0.key.isEmpty || context.view.topic($0.key) != nil }
         var sample = BucketSample()
-        (sample.traffic, sample.problems) = (link.traffic, link.problems + [ownership.problem].compactMap(\.self))
+        (sample.traffic, sample.problems) = (bucket.traffic, bucket.problems + [ownership.problem].compactMap(\.self))
         (sample.cacheBytes, sample.waitingReads, sample.unknownTopics) = (
             downloads.cache.byteCount, downloads.waitingCount, catalog.unknownCount
         )

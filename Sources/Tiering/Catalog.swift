@@ -33,7 +33,7 @@ final class Catalog {
 
     init(_ service: BucketService) { self.service = service }
 
-    private var link: BucketLink { service.link }
+    private var bucket: BucketLink { service.bucket }
     private var image: ClusterImage { service.context.view.image }
     private var interval: Duration { service.interval(part: 12, atMost: .seconds(300)) }
 
@@ -44,8 +44,8 @@ final class Catalog {
     }
 
     func check() {
-        guard service.ownership.state == .own, link.isReady(.write) || link.isReady(.delete) else { return }
-        if !service.tieredTopics.isEmpty, link.isReady(.write), saving.take(at: service.now) {
+        guard service.ownership.state == .own, bucket.isReady(.write) || bucket.isReady(.delete) else { return }
+        if !service.tieredTopics.isEmpty, bucket.isReady(.write), saving.take(at: service.now) {
             service.savedOffsets { [self] texts in
                 write(texts) { [self] in saving.end(next: service.now + ($0 ? interval : .seconds(1))) }
             }
@@ -75,7 +75,7 @@ final class Catalog {
                 guard index < changed.count else { return then(true) }
                 let (name, body, digest) = changed[index]
                 let key = name == "cluster" ? ObjectFolder.cluster(at: service.context.node.wallClock) : name
-                link.send(.put(key, body)) { [self] isWritten in
+                bucket.send(.put(key, body)) { [self] isWritten in
                     written[name] = isWritten ? digest : nil
                     if isWritten { next(index + 1) } else { then(false) }
                 }
@@ -85,14 +85,14 @@ final class Catalog {
     }
 
     private func describe(then: @escaping (Bool) -> Void) {
-        guard link.isReady(.write) else { return then(false) }
+        guard bucket.isReady(.write) else { return then(false) }
         let (image, before) = (image, written["cluster"])
         service.context.runOnPool({ ClusterDescription(image).texts }) { [self] texts in
             written = written.filter { texts[$0.key] != nil || !$0.key.hasPrefix("topics/") }
             write(texts) { [self] isWritten in
                 guard isWritten, written["cluster"] != before else { return then(isWritten) }
-                link.list("cluster/", read: { name, _ in BucketRequest.delete("cluster/" + name) }) { [self] all in
-                    link.send(all: (all ?? []).dropLast(Catalog.clustersKept), then: then)
+                bucket.list("cluster/", read: { name, _ in BucketRequest.delete("cluster/" + name) }) { [self] all in
+                    bucket.send(all: (all ?? []).dropLast(Catalog.clustersKept), then: then)
                 }
             }
         }
@@ -106,8 +106,8 @@ final class Catalog {
 
     /// `then` learns whether nothing is left to do for now.
     private func removeGivenUp(then: @escaping (Bool) -> Void) {
-        guard link.isReady(.list), link.isReady(.delete) else { return then(false) }
-        link.list("topics/", read: { name, _ in Uuid(String(name)) }) { [self] listed in
+        guard bucket.isReady(.list), bucket.isReady(.delete) else { return then(false) }
+        bucket.list("topics/", read: { name, _ in Uuid(String(name)) }) { [self] listed in
             guard let listed else { return then(false) }
             let (image, prefix) = (image, TieringConfiguration.removalPrefix)
             let used = service.tieredTopics.compactMap { id in
@@ -147,7 +147,7 @@ final class Catalog {
 
     /// Reads when a topic was deleted, and writes the present time there if the metadata say that it was.
     private func mark(_ id: Uuid, then: @escaping (Bool) -> Void) {
-        link.send(.get("topics/\(id)"), expecting: [.notFound], read: \.body) { [self] result in
+        bucket.send(.get("topics/\(id)"), expecting: [.notFound], read: \.body) { [self] result in
             if case .failure(let error) = result, error.kind != .notFound { return then(false) }
             let description = (try? result.get()).flatMap { try? JsonReader.read($0) }
             let time = description?["deleted"]?.integer.map { Timestamp(milliseconds: $0) }
@@ -157,7 +157,7 @@ final class Catalog {
             }
             var fields: [(String, Json)] = [("deleted", .int(service.local.maintenance.time().milliseconds))]
             if case .object(let others)? = description { fields += others.map { ($0.name, Json($0.value)) } }
-            link.send(.put("topics/\(id)", ByteSlice(Array(Json.object(fields).text.utf8)))) { [self] _ in
+            bucket.send(.put("topics/\(id)", ByteSlice(Array(Json.object(fields).text.utf8)))) { [self] _ in
                 deletionTimes[id] = nil
                 then(false)
             }
@@ -167,16 +167,16 @@ final class Catalog {
     /// Deletes a thousand objects. When two lists find none, the topic is forgotten.
     private func purge(_ id: Uuid, folders: ArraySlice<String> = ["log", "facts"], then: @escaping (Bool) -> Void) {
         guard let folder = folders.first.map({ "\($0)/\(id)/" }) else {
-            return link.send(.delete("topics/\(id)")) { [self] isDeleted in
+            return bucket.send(.delete("topics/\(id)")) { [self] isDeleted in
                 guard isDeleted else { return then(false) }
                 service.context.logger.info("bucket", "deleted the objects that a topic has given up", [("id", "\(id)")])
                 service.changeCluster(TieringConfiguration.removalPrefix + "\(id)", .delete, nil, then: then)
             }
         }
-        link.list(folder, countMax: 1, read: { name, _ in BucketRequest.delete(folder + name) }) { [self] found in
+        bucket.list(folder, countMax: 1, read: { name, _ in BucketRequest.delete(folder + name) }) { [self] found in
             guard let found else { return then(false) }
             guard !found.isEmpty else { return purge(id, folders: folders.dropFirst(), then: then) }
-            link.send(all: found[...]) { _ in then(false) }
+            bucket.send(all: found[...]) { _ in then(false) }
         }
     }
 }

@@ -25,7 +25,7 @@ final class Deletions {
 
     init(_ service: BucketService) { self.service = service }
 
-    private var link: BucketLink { service.link }
+    private var bucket: BucketLink { service.bucket }
 
     func visit(_ entry: TieredReplica) {
         let (list, missing) = entry.remote.state.withLock { ($0.list, $0.missing) }
@@ -47,7 +47,8 @@ final class Deletions {
     }
 
     func begin() {
-        while runningCount < Deletions.runningMax, link.isReady(.delete), service.ownership.state == .own, let entry = due.next() {
+        while runningCount < Deletions.runningMax, bucket.isReady(.delete), service.ownership.state == .own, let entry = due.next()
+        {
             guard entry.isCurrent, let list = entry.remote.list, let leader = entry.replica.leader else { continue }
             let start = leader.confirmedStart(localStart: entry.log.startOffset)
             runningCount += 1
@@ -59,12 +60,12 @@ final class Deletions {
 
     /// Deletions go on without the mark: they may be what a full store needs.
     private func mark(_ start: Offset, _ list: ObjectList, _ entry: TieredReplica, then: @escaping () -> Void) {
-        guard needsMark(start, list, entry), link.isReady(.write), let epoch = entry.role.epoch,
+        guard needsMark(start, list, entry), bucket.isReady(.write), let epoch = entry.role.epoch,
             epoch >= entry.startMarks.last?.epoch ?? epoch
         else { return then() }
         let mark = StartMark(start, epoch: epoch)
         entry.nextStartMark = service.now + service.interval(part: 60, atMost: .seconds(60))
-        link.send(.put(entry.remote.folder.start(mark), .empty), for: entry.topic) { isWritten in
+        bucket.send(.put(entry.remote.folder.start(mark), .empty), for: entry.topic) { isWritten in
             if isWritten { entry.startMarks.append(mark) }
             then()
         }
@@ -74,13 +75,13 @@ final class Deletions {
         let (folder, names) = (entry.remote.folder, objects.map(\.name))
         let marks = entry.startMarks.dropLast()
         let requests = names.map { BucketRequest.delete(folder.log($0)) } + marks.map { .delete(folder.start($0)) }
-        link.send(all: requests[...], for: entry.topic) { [self] isDone in
+        bucket.send(all: requests[...], for: entry.topic) { [self] isDone in
             guard isDone else { return finish(entry) }
             entry.startMarks.removeAll(where: marks.contains)
             guard let end = names.map(\.end).max() else { return finish(entry) }
-            link.list(folder.facts, for: entry.topic, countMax: 1, read: { name, _ in ObjectName(name) }) { [self] facts in
+            bucket.list(folder.facts, for: entry.topic, countMax: 1, read: { name, _ in ObjectName(name) }) { [self] facts in
                 let requests = (facts ?? []).filter { $0.end <= end }.map { BucketRequest.delete(folder.facts($0)) }
-                link.send(all: requests[...], for: entry.topic) { [self] isDone in
+                bucket.send(all: requests[...], for: entry.topic) { [self] isDone in
                     if isDone, facts != nil { entry.remote.state.withLock { $0.list?.remove(Set(names)) } }
                     finish(entry)
                 }

@@ -47,7 +47,7 @@ final class Downloads {
 
     init(_ service: BucketService) { self.service = service }
 
-    private var link: BucketLink { service.link }
+    private var bucket: BucketLink { service.bucket }
 
     var waitingCount: Int { orders.values.reduce(resumed.count) { $0 + $1.count } + running.values.joined().count { !$0.isGuess } }
 
@@ -58,7 +58,7 @@ final class Downloads {
     }
 
     private func receive(_ remote: RemoteLog, _ want: Want, _ ahead: Int, _ isGuess: Bool) {
-        guard !link.isClosed, let entry = service.replica(remote.key), entry.remote === remote else { return }
+        guard !bucket.isClosed, let entry = service.replica(remote.key), entry.remote === remote else { return }
         let order = Order(entry: entry, want: want, ahead: ahead, isGuess: isGuess)
         if isGuess {
             guess(order)
@@ -96,7 +96,7 @@ final class Downloads {
     }
 
     private func begin() {
-        while running.count < link.concurrency, link.isReady(.read), isWithinQuota, let order = next() {
+        while running.count < bucket.concurrency, bucket.isReady(.read), isWithinQuota, let order = next() {
             guard !begin(order), !order.isGuess else { continue }
             return resumed.prepend(order)
         }
@@ -167,7 +167,7 @@ final class Downloads {
         let entry = order.entry
         let part = Part(owner: ObjectIdentifier(entry), name: object.name, index: nil)
         guard !join(order, part) else { return }
-        link.send(.get(entry.remote.folder.facts(object.name)), for: entry.topic) { response in
+        bucket.send(.get(entry.remote.folder.facts(object.name)), for: entry.topic) { response in
             Result { () throws(DecodeError) in try ObjectFacts(decoding: response.body) }
         } then: { [self] result in
             switch result {
@@ -207,7 +207,7 @@ final class Downloads {
             case .success(.failure(.corrupt(_, let position, let reason))):
                 failDamaged(part, object, order.entry, "at byte \(position): \(reason)")
             case .success(.failure(let error)):
-                link.record(BucketError(.localFailure, "\(error)"), of: .read, order.entry.topic)
+                bucket.record(BucketError(.localFailure, "\(error)"), of: .read, order.entry.topic)
                 fail(part, order.entry, BucketError(.localFailure))
             case .failure(let error): fail(part, order.entry, error)
             }
@@ -221,14 +221,14 @@ final class Downloads {
         then: @escaping (Result<Result<LogPiece, StorageError>, BucketError>) -> Void
     ) {
         let (context, name) = (service.context, entry.remote.folder.log(object.name))
-        let (fileSystem, bucket) = (context.node.environment.fileSystem, link.bucket)
+        let (fileSystem, store) = (context.node.environment.fileSystem, bucket.store)
         context.runOnPool({ PieceCache.makeFile(in: folder, fileSystem) }) { [self] made in
             switch made {
             case .failure(let error): then(.success(.failure(.file(error))))
             case .success(let file):
-                link.send(.download(name, facts.range(of: index, in: object), to: file), for: entry.topic) { _ in
+                bucket.send(.download(name, facts.range(of: index, in: object), to: file), for: entry.topic) { _ in
                     Result { () throws(StorageError) in
-                        try LogPiece(file, index: index, of: object, facts, path: name, fileSystem, betweenBlocks: bucket.giveWay)
+                        try LogPiece(file, index: index, of: object, facts, path: name, fileSystem, betweenBlocks: store.giveWay)
                     }
                 } then: {
                     then($0)

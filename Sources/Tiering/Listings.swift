@@ -32,7 +32,7 @@ final class Listings {
 
     init(_ service: BucketService) { self.service = service }
 
-    private var link: BucketLink { service.link }
+    private var bucket: BucketLink { service.bucket }
 
     func visit(_ entry: TieredReplica) {
         if !entry.orders.isEmpty || entry.role.epoch == nil && service.local.awaitsBucket(entry.replica) {
@@ -55,7 +55,7 @@ final class Listings {
     }
 
     func begin() {
-        while running.count < link.concurrency, link.isReady(.list), let entry = urgent.next() ?? others.next() {
+        while running.count < bucket.concurrency, bucket.isReady(.list), let entry = urgent.next() ?? others.next() {
             entry.isUrgent = false
             // It may be in both lines.
             guard entry.listing.isTaken, entry.isCurrent, running.insert(ObjectIdentifier(entry)).inserted else { continue }
@@ -66,7 +66,7 @@ final class Listings {
     private func list(_ entry: TieredReplica) {
         entry.unlisted = []
         let (localStart, isOwn) = (entry.log.localStartOffset, service.ownership.state == .own)
-        link.list(entry.remote.folder.logs, for: entry.topic) { name, size -> Listed? in
+        bucket.list(entry.remote.folder.logs, for: entry.topic) { name, size -> Listed? in
             if let start = StartMark(name) { return .start(start) }
             return name.hasSuffix(".log") && size > 0 ? ObjectName(name).map { .object(ObjectList.Object($0, size: size)) } : nil
         } then: { [self] listed in
@@ -113,7 +113,7 @@ final class Listings {
 
     /// `then` gets nil if the facts are missing or damaged. It is not called if the bucket does not tell: the list has failed then.
     private func facts(of name: ObjectName, _ entry: TieredReplica, then: @escaping (ObjectFacts?) -> Void) {
-        link.send(.get(entry.remote.folder.facts(name)), for: entry.topic, expecting: [.notFound]) {
+        bucket.send(.get(entry.remote.folder.facts(name)), for: entry.topic, expecting: [.notFound]) {
             try? ObjectFacts(decoding: $0.body)
         } then: { [self] result in
             if case .failure(let error) = result, error.kind != .notFound { return finish(entry) }

@@ -88,8 +88,8 @@ final class Ownership {
         }
         let isNeeded = !service.tieredTopics.isEmpty
         if state != .own, isNeeded { turn.next = min(turn.next, now + .milliseconds(500)) }
-        guard service.link.isReady(.read), turn.take(at: now) else { return }
-        service.link.send(.get("owner"), expecting: [.notFound], read: { ($0.body.prefix(64).string, $0.tag) }) { [self] result in
+        guard service.bucket.isReady(.read), turn.take(at: now) else { return }
+        service.bucket.send(.get("owner"), expecting: [.notFound], read: { ($0.body.prefix(64).string, $0.tag) }) { [self] result in
             switch result {
             case .success(let (word, tag)): found = (word, tag)
             case .failure(let error):
@@ -101,7 +101,7 @@ final class Ownership {
     }
 
     private func keep(_ isNeeded: Bool, then: @escaping () -> Void) {
-        guard isKeeper, let found, state == .own || state == .unclaimed && isNeeded, service.link.isReady(.write) else {
+        guard isKeeper, let found, state == .own || state == .unclaimed && isNeeded, service.bucket.isReady(.write) else {
             return then()
         }
         if state == .own, !words.contains(Ownership.claimed) { return change(.append, [Ownership.claimed]) { _ in then() } }
@@ -116,7 +116,7 @@ final class Ownership {
             guard isStored else { return then() }
             let request = BucketRequest.put(
                 "owner", ByteSlice(Array(word.utf8)), found.word == nil ? .absent : .unchanged(tag: found.tag))
-            service.link.send(request, expecting: [.conditionFailed], read: { _ in }) { [self] _ in
+            service.bucket.send(request, expecting: [.conditionFailed], read: { _ in }) { [self] _ in
                 nextChange = service.now + changeInterval
                 then()
             }
@@ -139,7 +139,7 @@ extension BucketService {
             $0.resources = [.init { ($0.resourceType, $0.configs) = (ConfigurationResource.Kind.broker.rawValue, [change]) }]
         }
         context.node.sendToController(request, timeout: .seconds(10), on: context.loop) { [self] result in
-            guard !link.isClosed else { return }
+            guard !bucket.isClosed else { return }
             let response = (try? result.get())?.responses.first
             if let response, response.errorCode.isError, !response.errorCode.isRetriable {
                 let fields = [("key", key), ("reason", response.errorMessage ?? response.errorCode.message)]

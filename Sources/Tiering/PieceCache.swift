@@ -56,7 +56,8 @@ final class PieceCache {
             remove(spare)
         }
         guard folder.health.limits.verdict(free: folder.health.freeBytes.load(ordering: .relaxed) - size) != .refused else {
-            service.link.record(BucketError(.localFailure, "\(folder.path) has no room for records from the bucket"), of: .read, "")
+            service.bucket.record(
+                BucketError(.localFailure, "\(folder.path) has no room for records from the bucket"), of: .read, "")
             return nil
         }
         (byteCount, count) = (byteCount + size, count + 1)

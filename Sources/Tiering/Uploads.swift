@@ -45,7 +45,7 @@ final class Uploads {
 
     init(_ service: BucketService) { self.service = service }
 
-    private var link: BucketLink { service.link }
+    private var bucket: BucketLink { service.bucket }
     private var rate: Int { service.context.replicas.dynamicInt("remote.log.manager.copy.max.bytes.per.second") }
 
     func visit(_ entry: TieredReplica) {
@@ -86,8 +86,8 @@ final class Uploads {
 
     func begin() {
         // One upload at a time keeps a quota in each second.
-        while runningCount < (rate < .max ? 1 : min(Uploads.runningMax, link.concurrency)), link.isReady(.write),
-            link.isReady(.list),
+        while runningCount < (rate < .max ? 1 : min(Uploads.runningMax, bucket.concurrency)), bucket.isReady(.write),
+            bucket.isReady(.list),
             pace.next(at: rate) <= service.now,
             service.ownership.state == .own
         {
@@ -134,14 +134,14 @@ final class Uploads {
         let requests: [BucketRequest] = [
             .put(folder.facts(object.name), object.facts.encoded), .upload(folder.log(object.name), batches),
         ]
-        link.send(all: requests[...], for: entry.topic) { [self] isWritten in
+        bucket.send(all: requests[...], for: entry.topic) { [self] isWritten in
             if isWritten { confirm(upload) } else { retry(upload) }
         }
     }
 
     private func confirm(_ upload: Upload) {
         let (entry, object) = (upload.entry, upload.object)
-        link.list(entry.remote.folder.log(object.name), for: entry.topic, read: { $0.isEmpty ? $1 : nil }) { [self] sizes in
+        bucket.list(entry.remote.folder.log(object.name), for: entry.topic, read: { $0.isEmpty ? $1 : nil }) { [self] sizes in
             var upload = upload
             upload.isWritten = sizes == nil
             if sizes == [object.range.count] { accept(upload) } else { retry(upload) }
