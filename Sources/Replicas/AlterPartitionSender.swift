@@ -23,6 +23,7 @@ final class AlterPartitionSender {
     private let loop: any EventLoop
     private let service: ReplicaService
     private var waiting: [Change] = []
+    /// Also true during the delay before a retry.
     private var isRequestInFlight = false
     private var isClosed = false
     private var backoff = Backoff()

@@ -14,7 +14,10 @@ package import Synchronization
 
 /// All replicas of a node.
 package final class LocalReplicas: Sendable {
+    /// A log is in at most one of `replicas`, `failed` and `ignored`. A partition can be in several: with logs in two log directories, or
+    /// with those of two topics that have the same name. The other collections exclude none of these.
     struct State {
+        /// Replicas in service.
         var replicas: [TopicPartition: (partition: Partition, folder: LogFolder)] = [:]
         /// Quarantined logs.
         var failed: [TopicPartition: Failed] = [:]
@@ -22,7 +25,7 @@ package final class LocalReplicas: Sendable {
         var ignored: [Uuid: [(id: TopicPartition, folder: LogFolder)]] = [:]
         /// Topics with a replica that could not be opened for now, such as for lack of space.
         var topicsToRetry: Set<Uuid> = []
-        /// Replicas whose logs lack records that they had.
+        /// Replicas whose logs lack records that they had. An entry stays while its log is quarantined.
         var incomplete: [TopicPartition: Incomplete] = [:]
         /// Empty replicas that are to lead, and look into the bucket first.
         var unseenLeaders: Set<TopicPartition> = []
@@ -38,9 +41,10 @@ package final class LocalReplicas: Sendable {
         var replaced: Set<TopicPartition> = []
         /// Replicas that are in another log directory than the metadata say.
         var unassigned: [ReplicaDirectory] = []
-        /// Those of them whose directory is being sent to the controller.
+        /// What has left `unassigned` and is being sent to the controller. If it is there again meanwhile, it is not sent twice.
         var reported: Set<ReplicaDirectory> = []
         /// Future replicas of folder moves. `futures[id].folder !== replicas[id].folder` while both are of the same replica.
+        /// An entry begins only for a replica in service, and can outlast its service for a moment.
         var futures: [TopicPartition: FutureReplica] = [:]
         /// Log directories for replicas that this node does not have yet.
         var preferred: [TopicPartition: LogFolder] = [:]

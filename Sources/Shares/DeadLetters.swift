@@ -25,9 +25,10 @@ final class DeadLetters {
     /// The owner of this writer. Closures that wait for a response have references of their own, so that it exists until they
     /// run.
     private unowned let partition: SharePartitionLeader
+    /// An attempt, or the delay after it, is in progress.
     private var isBusy = false
     private var backoff = Backoff(from: .seconds(1), to: .seconds(30))
-    /// Fewer than `countMax` after the topic has refused a request for its size.
+    /// Fewer than `countMax` after the topic has refused a request for its size. `1 <= count <= countMax`.
     private var count = DeadLetters.countMax
     /// Why the last attempt failed; nil after a success.
     private(set) var problem: String?

@@ -45,6 +45,7 @@ final class SharePartitionLeader {
     private var inFlight: [(ShareResult) -> Void] = []
     private var timer: (token: TimerToken, deadline: Instant)?
     private var writeBackoff = Backoff(from: .milliseconds(100), to: .seconds(10))
+    /// No write begins meanwhile.
     private var isWaitingToRetry = false
     private var lastWrite = Instant(nanoseconds: .min)
     /// Until then the last stored write counts as proof that no other broker leads the partition.

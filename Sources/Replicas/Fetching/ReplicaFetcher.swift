@@ -44,7 +44,7 @@ final class ReplicaFetcher {
     private var timer: TimerToken?
     private var isRoundInProgress = false
     private var isClosed = false
-    /// The number of fetches that were sent, and whether the last one is in flight.
+    /// The number of fetches that were sent, and whether the last one is in flight; that is only so while `isRoundInProgress`.
     private var fetchCount = 0
     private var isAwaitingResponse = false
     /// This fetcher closes its channel to end a fetch.

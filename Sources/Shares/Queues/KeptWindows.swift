@@ -23,7 +23,8 @@ final class KeptWindows {
     private unowned let groups: LocalShareGroups
     /// Windows that are loaded when their partition gets a record.
     private var watched: Set<SharePartitionKey> = []
-    /// Windows that wait for their turn, in order and as a set, and those whose turn it is.
+    /// Windows that wait for their turn, in order and as a set, and those whose turn it is. `Set(waiting) == isWaiting`.
+    /// Only `loadAtOnce` takes `loading` beyond `loadingMax`.
     private var waiting: [SharePartitionKey] = []
     private var isWaiting: Set<SharePartitionKey> = []
     private var loading: Set<SharePartitionKey> = []

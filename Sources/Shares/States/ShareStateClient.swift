@@ -158,8 +158,9 @@ private final class ShareStateSender<Request: ShareStateRequest> {
     private unowned let client: ShareStateClient
     /// The calls of each partition; the first one is in flight.
     private var queues: [SharePartitionKey: [Pending]] = [:]
+    /// The number of calls in `queues`. `0 <= waitingCount <= waitingMax`.
     private var waitingCount = 0
-    /// The calls that leave at the end of this turn of the loop.
+    /// The calls that leave at the end of this turn of the loop. Each is the first of its queue.
     private var leaving: [Pending] = []
 
     init(_ client: ShareStateClient) { (self.client, context) = (client, client.context) }
