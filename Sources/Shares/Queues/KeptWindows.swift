@@ -16,18 +16,13 @@ import Replication
 import Synchronization
 
 final class KeptWindows {
-    private static let loadingMax = 1000
     /// Groups with dead letters of which a leader asks whether they read a topic.
     private static let letterGroupsMax = 1000
 
     private unowned let groups: LocalShareGroups
     /// Windows that are loaded when their partition gets a record.
     private var watched: Set<SharePartitionKey> = []
-    /// Windows that wait for their turn, in order and as a set, and those whose turn it is. `Set(waiting) == isWaiting`.
-    /// Only `loadAtOnce` takes `loading` beyond `loadingMax`.
-    private var waiting: [SharePartitionKey] = []
-    private var isWaiting: Set<SharePartitionKey> = []
-    private var loading: Set<SharePartitionKey> = []
+    private var turns = LoadingTurns<SharePartitionKey>(loadingMax: 1000)
     private var willLoad = false
     /// Groups of this loop that have a topic for dead letters, and are not those of queues.
     private var letterGroups: Set<String> = []
@@ -90,9 +85,7 @@ final class KeptWindows {
     func keep(_ key: SharePartitionKey) {
         guard let replica = replica(key) else { return }
         if !replica.hasRecords, watched.contains(key) || watch(replica, key) { return }
-        guard isWaiting.insert(key).inserted else { return }
-        waiting.append(key)
-        loadSoon()
+        if turns.add(key) { loadSoon() }
     }
 
     /// Returns false if the partition has records by now. A change of the leader ends the watch, too.
@@ -109,23 +102,18 @@ final class KeptWindows {
     }
 
     private func loadSoon() {
-        guard !willLoad, !waiting.isEmpty, loading.count < KeptWindows.loadingMax else { return }
+        guard !willLoad, turns.hasNext else { return }
         willLoad = true
         context.loop.runNext { [self, groups] in
             willLoad = false
-            let next = waiting.prefix(KeptWindows.loadingMax - loading.count)
-            waiting.removeFirst(next.count)
-            for key in next {
-                isWaiting.remove(key)
-                load(key, groups)
-            }
+            for key in turns.takeNext() { load(key, groups) }
             loadSoon()
         }
     }
 
     private func load(_ key: SharePartitionKey, _ groups: LocalShareGroups) {
         guard let replica = replica(key), let epoch = replica.leaderEpoch else { return }
-        loading.insert(key)
+        turns.begin(key)
         _ = groups.group(key.groupId, opens: true)?.leader(of: replica, in: epoch)
     }
 
@@ -138,7 +126,7 @@ final class KeptWindows {
     }
 
     /// The window is loaded, or cannot be.
-    func finishLoading(_ key: SharePartitionKey) { if loading.remove(key) != nil { loadSoon() } }
+    func finishLoading(_ key: SharePartitionKey) { if turns.finish(key) { loadSoon() } }
 
     /// A window was given up. One that has failed is loaded again only for a group that must do the records, and after a delay.
     func handleEnd(of partition: SharePartitionLeader, hasFailed: Bool) {
