@@ -42,11 +42,34 @@ enum ClusterBalance {
             .json("explanation") { .string($0.explanation) })
     }
 
+    private static func brokers(_ report: BalanceReport) -> Listing<BalanceReport.Broker> {
+        func load(_ load: BalanceReport.Load) -> Json {
+            .object([
+                ("bytes", .int(load.bytes)), ("replicas", .int(load.replicas)), ("leaders", .int(load.leaders)),
+                ("bytesPerSecond", .int(load.traffic)),
+            ])
+        }
+        func change(_ broker: BalanceReport.Broker, _ text: (BalanceReport.Load) -> String) -> String {
+            let (now, planned) = (text(broker.now), text(broker.planned))
+            return now == planned || report.state == .paused ? now : "\(now) -> \(planned)"
+        }
+        return Listing(
+            report.brokers, .both("BROKER", "node") { .int($0.id.rawValue) }, .both("RACK", "rack") { .optional($0.rack) },
+            .both("STATE", "state") { .string($0.state) },
+            .both(
+                "CAPACITY", "capacity", { $0.capacity > 0 ? .int($0.capacity) : .null },
+                cell: { $0.capacity > 0 ? size($0.capacity) : "-" }),
+            .table("USED") { broker in change(broker) { BalanceReport.percent($0.bytes, of: broker.capacity) } },
+            .table("REPLICAS") { change($0) { "\($0.replicas)" } }, .table("LEADERS") { change($0) { "\($0.leaders)" } },
+            .table("TRAFFIC") { change($0) { size($0.traffic) + "/s" } }, .json("now") { load($0.now) },
+            .json("planned") { load($0.planned) })
+    }
+
     // MARK: For people
 
     private static func print(_ report: BalanceReport, _ arguments: Arguments) throws {
         if !report.brokers.isEmpty {
-            try brokerTable(report).print(arguments)
+            try brokers(report).print(arguments)
             try TextTable.printText("\n")
         }
         if !report.copies.isEmpty || !report.moves.isEmpty {
@@ -57,23 +80,6 @@ enum ClusterBalance {
     }
 
     private static func size(_ bytes: Int) -> String { ByteSize.text(Int64(bytes)) }
-
-    private static func brokerTable(_ report: BalanceReport) -> TextTable {
-        var table = TextTable("BROKER", "RACK", "STATE", "CAPACITY", "USED", "REPLICAS", "LEADERS", "TRAFFIC")
-        table.rows = report.brokers.map { broker in
-            func change(_ text: (BalanceReport.Load) -> String) -> String {
-                let (now, planned) = (text(broker.now), text(broker.planned))
-                return now == planned || report.state == .paused ? now : "\(now) -> \(planned)"
-            }
-            return [
-                "\(broker.id)", broker.rack ?? "-", broker.state, broker.capacity > 0 ? size(broker.capacity) : "-",
-                change { BalanceReport.percent($0.bytes, of: broker.capacity) }, change { "\($0.replicas)" },
-                change { "\($0.leaders)" },
-                change { size($0.traffic) + "/s" },
-            ]
-        }
-        return table
-    }
 
     private static func closingLines(_ report: BalanceReport) -> [String] {
         var lines = report.obstacles.map { "\($0.partition) cannot move: \($0.reason)" }
@@ -93,20 +99,6 @@ enum ClusterBalance {
     // MARK: For programs
 
     private static func json(_ report: BalanceReport) -> Json {
-        func load(_ load: BalanceReport.Load) -> Json {
-            .object([
-                ("bytes", .int(load.bytes)), ("replicas", .int(load.replicas)), ("leaders", .int(load.leaders)),
-                ("bytesPerSecond", .int(load.traffic)),
-            ])
-        }
-        let brokers = report.brokers.map { broker in
-            Json.object([
-                ("node", .int(broker.id.rawValue)), ("rack", .optional(broker.rack)),
-                ("state", .string(broker.state)),
-                ("capacity", broker.capacity > 0 ? .int(broker.capacity) : .null), ("now", load(broker.now)),
-                ("planned", load(broker.planned)),
-            ])
-        }
         let stuck = report.obstacles.map {
             Json.object([
                 ("topic", .string($0.partition.topic)), ("partition", .int($0.partition.partition)), ("reason", .string($0.reason)),
@@ -118,7 +110,7 @@ enum ClusterBalance {
         ])
         return .object([
             ("mode", .string(report.mode.rawValue)), ("state", .string(report.state.rawValue)),
-            ("reason", report.reason.isEmpty ? .null : .string(report.reason)), ("brokers", .array(brokers)),
+            ("reason", report.reason.isEmpty ? .null : .string(report.reason)), ("brokers", .array(brokers(report).objects)),
             ("copies", .array(listing(report.copies).objects)), ("moves", .array(listing(report.moves).objects)),
             ("partial", .bool(report.isPartial)),
             ("stuck", .array(stuck)), ("stuckCount", .int(report.obstacleCount)), ("cost", cost),

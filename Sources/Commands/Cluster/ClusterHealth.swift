@@ -64,7 +64,7 @@ enum ClusterHealth {
         let rows = problems.flatMap { arguments.has("--all") ? $0.single : [$0] }
         if json {
             func list(areWarnings: Bool) -> Json {
-                .array(rows.filter { ($0.severity == .warning) == areWarnings }.map(document))
+                .array(listing(rows.filter { ($0.severity == .warning) == areWarnings }).objects)
             }
             let whole = Json.object([
                 ("healthy", .bool(code == 0)), ("code", .int(code)), ("problems", list(areWarnings: false)),
@@ -75,22 +75,17 @@ enum ClusterHealth {
         }
         // All of them are warnings then.
         if code == 0 { session.printDiagnostic(problems.isEmpty ? "healthy" : "the brokers are healthy; see the warnings") }
-        if !rows.isEmpty {
-            var table = TextTable("PROBLEM", "WHAT")
-            table.rows = rows.map { [$0.kind, $0.line] }
-            try table.print(arguments)
-        }
+        if !rows.isEmpty { try listing(rows).print(arguments) }
         if rows.count == problems.count, problems.contains(where: { $0.partitions.count > 1 }) {
             session.printDiagnostic("--all names the partitions")
         }
         return code
     }
 
-    private static func document(_ problem: ClusterProblem) -> Json {
-        .object([
-            ("kind", .string(problem.kind)), ("text", .string(problem.line)),
-            ("partitions", .array(problem.partitions.map { .string("\($0)") })),
-        ])
+    private static func listing(_ problems: [ClusterProblem]) -> Listing<ClusterProblem> {
+        Listing(
+            problems, .both("PROBLEM", "kind") { .string($0.kind) }, .both("WHAT", "text") { .string($0.line) },
+            .json("partitions") { .array($0.partitions.map { .string("\($0)") }) })
     }
 
     @Sendable private static func runStatus(_ arguments: Arguments) throws {

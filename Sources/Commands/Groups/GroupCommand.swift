@@ -122,8 +122,7 @@ package enum GroupCommand {
             let group: DescribedGroup = try session.admin { $0.describeGroup(coordinator.value, completion: $1) }
             // Only Martlet coordinators support this request.
             let history = (try? session.history(coordinator)) ?? GroupHistory()
-            let headings = !arguments.has("--no-headers")
-            try TextTable.printText(GroupListing.members(group, history, json: json, headings: headings))
+            try GroupListing.members(group, history).print(arguments) { GroupListing.document(group, history, members: $0) }
             if !json, let note = GroupTasks.note(group, history) { session.printDiagnostic(note) }
         }
     }

@@ -94,50 +94,39 @@ enum GroupListing {
         )
     }
 
-    static func members(
-        _ group: DescribedGroup, _ history: GroupHistory, json: Bool, headings: Bool
-    ) -> String {
-        guard !json else { return membersDocument(group, history).text + "\n" }
+    static func members(_ group: DescribedGroup, _ history: GroupHistory) -> Listing<DescribedMember> {
         func heard(_ member: DescribedMember) -> String {
             let known = history.members[member.id]
             return (known?.silence.map { TimeExpression.text($0) } ?? "-") + (known?.isStale == true ? " (stale)" : "")
         }
-        guard group.type != "streams" else { return GroupTasks.table(group, heard: heard).text(withHeadings: headings) }
-        var table = TextTable(
-            "GROUP", "CONSUMER-ID", "INSTANCE-ID", "HOST", "CLIENT-ID", "PROTOCOL", "EPOCH", "LAST-HEARD",
-            "PARTITIONS", "ASSIGNMENT")
-        table.rows = group.members.sorted { $0.id < $1.id }.map { member in
-            [
-                group.id, member.id, member.instanceId ?? "-", member.host, member.clientId,
-                group.type == "share" ? "share" : member.isClassic ? "classic" : "consumer",
-                member.epoch < 0 ? "-" : "\(member.epoch)",
-                heard(member), "\(member.assigned.count)",
-                dash(text(member.assigned)),
-            ]
-        }
-        return table.text(withHeadings: headings)
+        func names(_ partitions: [TopicPartition]) -> Json { .array(partitions.map { .string("\($0)") }) }
+        let isStreams = group.type == "streams"
+        let common: [Listing<DescribedMember>.Column] = [
+            .table("GROUP") { _ in group.id }, .both(isStreams ? "MEMBER-ID" : "CONSUMER-ID", "member") { .string($0.id) },
+            .both("INSTANCE-ID", "instance") { .optional($0.instanceId) }, .both("HOST", "host") { .string($0.host) },
+            .both("CLIENT-ID", "client") { .string($0.clientId) }, .json("rack") { .optional($0.rack) },
+            .json("classic") { .bool($0.isClassic) },
+            isStreams
+                ? .table("PROCESS") { dash($0.streams?.process ?? "") }
+                : .table("PROTOCOL") { group.type == "share" ? "share" : $0.isClassic ? "classic" : "consumer" },
+            .both("EPOCH", "epoch") { $0.epoch < 0 ? .null : .int($0.epoch) },
+            .json("topics") { .array($0.subscription.map(Json.string)) }, .json("pattern") { .optional($0.pattern) },
+            .json("assigned") { names($0.assigned) },
+            .both("LAST-HEARD", "last_heard_seconds", { history.members[$0.id]?.silence.map(seconds) ?? .null }, cell: heard),
+            .json("stale") { history.members[$0.id].map { .bool($0.isStale) } ?? .null },
+            .json("target") { $0.target.map(names) ?? .null },
+        ]
+        let assignment: [Listing<DescribedMember>.Column] = [
+            .table("PARTITIONS") { "\($0.assigned.count)" }, .table("ASSIGNMENT") { dash(text($0.assigned)) },
+        ]
+        return Listing(group.members.sorted { $0.id < $1.id }, columns: common + (isStreams ? GroupTasks.columns : assignment))
     }
 
-    private static func membersDocument(_ group: DescribedGroup, _ history: GroupHistory) -> Json {
-        let members = group.members.sorted { $0.id < $1.id }.map { member in
-            let known = history.members[member.id]
-            return Json.object(
-                [
-                    ("member", .string(member.id)), ("instance", .optional(member.instanceId)), ("host", .string(member.host)),
-                    ("client", .string(member.clientId)), ("rack", .optional(member.rack)), ("classic", .bool(member.isClassic)),
-                    ("epoch", member.epoch < 0 ? .null : .int(member.epoch)),
-                    ("topics", .array(member.subscription.map(Json.string))), ("pattern", .optional(member.pattern)),
-                    ("assigned", .array(member.assigned.map { .string("\($0)") })),
-                    ("last_heard_seconds", known?.silence.map(seconds) ?? .null),
-                    ("stale", known.map { .bool($0.isStale) } ?? .null),
-                    ("target", member.target.map { .array($0.map { .string("\($0)") }) } ?? .null),
-                ] + GroupTasks.fields(member))
-        }
-        return .object(
+    static func document(_ group: DescribedGroup, _ history: GroupHistory, members: Json) -> Json {
+        .object(
             [
                 ("group", .string(group.id)), ("type", .string(group.type)), ("state", .string(group.state)),
-                ("assignor", .string(group.assignor)), ("epoch", group.epoch < 0 ? .null : .int(group.epoch)),
-                ("members", .array(members)),
+                ("assignor", .string(group.assignor)), ("epoch", group.epoch < 0 ? .null : .int(group.epoch)), ("members", members),
             ] + GroupTasks.fields(group, history))
     }
 

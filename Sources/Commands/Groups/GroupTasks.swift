@@ -5,33 +5,22 @@ import Bytes
 import Client
 
 enum GroupTasks {
-    /// The members with their tasks. TARGET has the active tasks that a member shall get, while they differ from its present ones.
-    static func table(_ group: DescribedGroup, heard: (DescribedMember) -> String) -> TextTable {
-        func text(_ tasks: [String]?) -> String { tasks?.isEmpty ?? true ? "-" : (tasks ?? []).joined(separator: ",") }
-        var table = TextTable(
-            "GROUP", "MEMBER-ID", "INSTANCE-ID", "HOST", "CLIENT-ID", "PROCESS", "EPOCH", "LAST-HEARD", "ACTIVE", "STANDBY",
-            "TARGET")
-        table.rows = group.members.sorted { $0.id < $1.id }.map { member in
-            let (now, target) = (member.streams?.current, member.streams?.target.active)
-            let process = member.streams?.process ?? ""
-            return [
-                group.id, member.id, member.instanceId ?? "-", member.host, member.clientId, process.isEmpty ? "-" : process,
-                member.epoch < 0 ? "-" : "\(member.epoch)", heard(member), text(now?.active),
-                text(now.map { $0.standby + $0.warmup }), now?.active == target ? "-" : target == [] ? "none" : text(target),
-            ]
+    /// The tasks of members. TARGET has the active tasks that a member shall get, while they differ from its present ones.
+    static var columns: [Listing<DescribedMember>.Column] {
+        func text(_ tasks: [String]?) -> String { list(tasks ?? []).cell }
+        func document(_ tasks: DescribedTasks.Assignment?) -> Json {
+            guard let tasks else { return .null }
+            return .object([("active", list(tasks.active)), ("standby", list(tasks.standby)), ("warmup", list(tasks.warmup))])
         }
-        return table
-    }
-
-    /// The fields of a member in JSON; none unless it is of a streams group.
-    static func fields(_ member: DescribedMember) -> [(String, Json)] {
-        func document(_ tasks: DescribedTasks.Assignment) -> Json {
-            .object([("active", list(tasks.active)), ("standby", list(tasks.standby)), ("warmup", list(tasks.warmup))])
-        }
-        guard let tasks = member.streams else { return [] }
         return [
-            ("process", .string(tasks.process)), ("endpoint", .optional(tasks.endpoint)), ("tasks", document(tasks.current)),
-            ("target_tasks", document(tasks.target)),
+            .json("process") { .optional($0.streams?.process) }, .json("endpoint") { .optional($0.streams?.endpoint) },
+            .json("tasks") { document($0.streams?.current) }, .json("target_tasks") { document($0.streams?.target) },
+            .table("ACTIVE") { text($0.streams?.current.active) },
+            .table("STANDBY") { text($0.streams.map { $0.current.standby + $0.current.warmup }) },
+            .table("TARGET") { member in
+                let target = member.streams?.target.active
+                return member.streams?.current.active == target ? "-" : target == [] ? "none" : text(target)
+            },
         ]
     }
 
