@@ -41,29 +41,29 @@ enum GroupExplain {
         }
     }
 
+    private static func listing(_ events: [GroupHistoryEvent]) -> Listing<GroupHistoryEvent> {
+        Listing(
+            events, .json("number") { .int($0.number) }, .both("TIME", "time") { .string(TimeExpression.text($0.time)) },
+            .both("EVENT", "event") { .string($0.kind) },
+            .both("MEMBER", "member") { $0.member.isEmpty ? .null : .string($0.member) },
+            .both("REASON", "reason") { .string($0.reason) })
+    }
+
     private static func table(_ history: GroupHistory) -> TextTable {
-        var table = TextTable("TIME", "EVENT", "MEMBER", "REASON")
+        var table = listing([]).table
         for run in history.runs {
             if let text = run.text { table.rows.append([TimeExpression.text(run.since), "repeated", "-", text]) }
-            table.rows += run.events.map { event in
-                [TimeExpression.text(event.time), event.kind, event.member.isEmpty ? "-" : event.member, event.reason]
-            }
+            table.rows += listing(run.events).table.rows
         }
         return table
     }
 
     private static func document(_ name: String, _ history: GroupHistory) -> Json {
-        let events = history.events.map { event in
-            Json.object([
-                ("number", .int(event.number)), ("time", .string(TimeExpression.text(event.time))),
-                ("event", .string(event.kind)), ("member", event.member.isEmpty ? .null : .string(event.member)),
-                ("reason", .string(event.reason)),
-            ])
-        }
-        return .object(
+        .object(
             [
                 ("group", .string(name)), ("type", .string(history.type)), ("state", .string(history.state)),
-                ("paused", .bool(history.isPaused)), ("idle", .bool(history.isIdle)), ("events", .array(events)),
+                ("paused", .bool(history.isPaused)), ("idle", .bool(history.isIdle)),
+                ("events", .array(listing(history.events).objects)),
             ] + (history.type == "streams" ? [("problem", .optional(history.problem?.reason))] : []))
     }
 }
