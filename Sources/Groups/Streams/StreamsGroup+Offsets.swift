@@ -7,16 +7,16 @@ import Basics
 import WireProtocol
 
 extension StreamsGroup {
-    /// Whether the sender of `request` may commit offsets. `version` is that of an OffsetCommit request.
-    func validateCommit(_ request: OffsetCommitRequest, isTransactional: Bool, version: Int16, isPaused: Bool) -> CommitPermission {
-        let received = request.generationIdOrMemberEpoch
+    /// Whether the sender of `commit` may commit offsets. `version` is that of an OffsetCommit request.
+    func validateCommit(_ commit: OffsetCommit, isTransactional: Bool, version: Int16, isPaused: Bool) -> CommitPermission {
+        let received = commit.epoch
         // Tools send no epoch.
         if received < 0, members.isEmpty { return .granted }
-        if received < 0, request.memberId.isEmpty, request.groupInstanceId == nil {
+        if received < 0, commit.memberId.isEmpty, commit.instance == nil {
             // No member of a paused group without tasks can overwrite the offset.
             if isTransactional && received == -1 || isPaused && owners.isEmpty { return .granted }
         }
-        guard let member = members[request.memberId] else { return .rejected(.unknownMemberId) }
+        guard let member = members[commit.memberId] else { return .rejected(.unknownMemberId) }
         // Older versions have a generation where this one has the member epoch.
         if !isTransactional, version < 9 { return .rejected(.unsupportedVersion) }
         if received == member.epoch { return .granted }

@@ -120,15 +120,23 @@ final class StreamsReplay {
     private func offsets(_ exchange: Exchange, _ key: ApiKey?, _ client: GroupClient) throws {
         switch key {
         case .offsetCommit:
-            var (request, response) = try exchange.decoded(OffsetCommitRequest.self)
-            for (index, topic) in request.topics.enumerated() where topic.name.isEmpty {
+            let (request, response) = try exchange.decoded(OffsetCommitRequest.self)
+            let topics = request.topics.map { topic in
                 // Only the repartition topic of `counts` was gone when the ids of topics were recorded.
-                request.topics[index].name = coordinator.core.image.topics[topic.topicId]?.name ?? "counts-by-word-repartition"
+                let nameOfId = coordinator.core.image.topics[topic.topicId]?.name ?? "counts-by-word-repartition"
+                return OffsetCommit.Topic(
+                    topic.name.isEmpty ? nameOfId : topic.name, id: topic.topicId,
+                    topic.partitions.map {
+                        .init(
+                            $0.partitionIndex, offset: $0.committedOffset, leaderEpoch: $0.committedLeaderEpoch,
+                            metadata: $0.committedMetadata)
+                    })
             }
-            let found: OffsetCommitResponse = try coordinator.ask { $0.commitOffsets(request, client, $1, $2) }
-            compare(
-                exchange, found.topics.flatMap(\.partitions).map(\.errorCode),
-                response.topics.flatMap(\.partitions).map(\.errorCode))
+            let commit = OffsetCommit(
+                topics, of: request.groupId, by: request.memberId, instance: request.groupInstanceId,
+                epoch: request.generationIdOrMemberEpoch, retentionMs: request.retentionTimeMs)
+            let found: [OffsetCommit.Topic] = try coordinator.ask { $0.commitOffsets(commit, client, $1, $2) }
+            compare(exchange, found.flatMap(\.partitions).map(\.error), response.topics.flatMap(\.partitions).map(\.errorCode))
         case .offsetFetch:
             let (request, response) = try exchange.decoded(OffsetFetchRequest.self)
             let found = try request.groups.map { group in

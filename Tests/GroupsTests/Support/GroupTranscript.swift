@@ -197,7 +197,7 @@ final class GroupTranscript {
             return "assignment \(String(decoding: response.assignment.array, as: UTF8.self))"
         case let response as HeartbeatResponse: return "\(response.errorCode)"
         case let response as LeaveGroupResponse: return response.members.map { "\($0.errorCode)" }.joined(separator: ", ")
-        case let response as OffsetCommitResponse: return response.topics.flatMap(\.partitions).map { "\($0.errorCode)" }.joined()
+        case let topics as [OffsetCommit.Topic]: return topics.flatMap(\.partitions).map { "\($0.error)" }.joined()
         case let response as ConsumerGroupHeartbeatResponse:
             guard response.errorCode == .none else { return "\(response.errorCode)" }
             let assignment = response.assignment.map { ", assignment \(list($0.topicPartitions.flatMap(\.partitions)))" } ?? ""

@@ -232,28 +232,12 @@ final class TestCoordinator {
         _ offset: Int64, topic: String = "t", partition: Int32 = 0, member: String = "", generation: Int32 = -1,
         group: String = "g", metadata: String? = nil, retention: Int64 = -1, version: Int16 = 9
     ) -> ErrorCode {
-        let request = OffsetCommitRequest {
-            $0.groupId = group
-            $0.memberId = member
-            $0.generationIdOrMemberEpoch = generation
-            $0.retentionTimeMs = retention
-            $0.topics = [
-                OffsetCommitRequest.OffsetCommitRequestTopic {
-                    $0.name = topic
-                    $0.partitions = [
-                        OffsetCommitRequest.OffsetCommitRequestPartition {
-                            $0.partitionIndex = partition
-                            $0.committedOffset = offset
-                            $0.committedMetadata = metadata
-                        }
-                    ]
-                }
-            ]
-        }
+        let offsets = OffsetCommit.Topic(topic, [.init(partition, offset: offset, metadata: metadata)])
+        let commit = OffsetCommit([offsets], of: group, by: member, epoch: generation, retentionMs: retention)
         let token = token()
-        take(core.commitOffsets(request, client(version), ReplyToken(token), moment))
-        guard let response = replies[token.number] as? OffsetCommitResponse else { return TestCoordinator.unanswered }
-        return response.topics.first?.partitions.first?.errorCode ?? TestCoordinator.unanswered
+        take(core.commitOffsets(commit, client(version), ReplyToken(token), moment))
+        guard let topics = replies[token.number] as? [OffsetCommit.Topic] else { return TestCoordinator.unanswered }
+        return topics.first?.partitions.first?.error ?? TestCoordinator.unanswered
     }
 
     /// What is committed for a partition: the offset, or the code of a refusal as text.

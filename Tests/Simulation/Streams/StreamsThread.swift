@@ -142,17 +142,10 @@ extension StreamsWorld {
 
     /// Nil if there is no response.
     private func commit(_ offset: Int64, of task: TaskId, by member: StreamsThread, epoch: Int32) -> ErrorCode? {
-        let request = OffsetCommitRequest {
-            ($0.groupId, $0.memberId, $0.generationIdOrMemberEpoch) = (StreamsWorld.group, member.id, epoch)
-            $0.topics = [
-                .init {
-                    $0.name = StreamsWorld.inputs[task.subtopology] ?? ""
-                    $0.partitions = [.init { ($0.partitionIndex, $0.committedOffset) = (task.partition, offset) }]
-                }
-            ]
-        }
+        let topic = OffsetCommit.Topic(StreamsWorld.inputs[task.subtopology] ?? "", [.init(task.partition, offset: offset)])
+        let commit = OffsetCommit([topic], of: StreamsWorld.group, by: member.id, epoch: epoch)
         let client = member.client
-        return decide { $0.commitOffsets(request, client, $1, $2) }?.topics.first?.partitions.first?.errorCode
+        return decide { $0.commitOffsets(commit, client, $1, $2) }?.first?.partitions.first?.error
     }
 
     func committedOffset(of task: TaskId) -> Int64 {

@@ -1,4 +1,4 @@
-// OffsetCommit and OffsetDelete: the coordinator of the group handles existing partitions; unknown ones get their errors here.
+// OffsetCommit, which is translated for `GroupCoordinators.commit`, and OffsetDelete, whose unknown partitions get their errors here.
 
 import Basics
 import ClusterImage
@@ -12,53 +12,40 @@ enum OffsetCommitHandler {
     private static let firstVersionWithTopicIds: Int16 = 10
 
     static func handle(_ request: OffsetCommitRequest, _ call: Call) {
-        let parts = CommitParts(request, usesIds: call.version >= firstVersionWithTopicIds, call.shard.view)
-        let (commit, client) = (parts.known, call.groupClient())
-        guard !commit.topics.isEmpty else { return call.answer(parts.complete(OffsetCommitResponse())) }
-        call.askCoordinator(of: request.groupId) { core, token, moment in
-            core.commitOffsets(commit, client, token, moment)
-        } then: { outcome in
-            call.answer(parts.complete(outcome.reply { .error(commit, $0) }))
-        }
+        let parts = CommitParts(OffsetCommit(request), usesIds: call.version >= firstVersionWithTopicIds, call.shard.view)
+        call.shard.groups.commit(parts, by: call.groupClient(), within: call.postDelay) { call.answer(OffsetCommitResponse($0)) }
     }
 }
 
-/// A commit of offsets, in a transaction or not: what the coordinator decides, and the errors of partitions that do not exist.
-struct CommitParts {
-    /// The request for existing partitions. Its topics have names.
-    private(set) var known: OffsetCommitRequest
-    private var unknown: [OffsetCommitResponse.OffsetCommitResponseTopic] = []
-    private let usesIds: Bool
-
-    /// `usesIds`: `request` names topics by id.
-    init(_ request: OffsetCommitRequest, usesIds: Bool, _ view: ClusterView) {
-        (known, self.usesIds) = (request, usesIds)
-        known.topics = []
-        for topic in request.topics { add(topic, usesIds ? view.topic(topic.topicId) : view.topic(topic.name)) }
-    }
-
-    private mutating func add(_ topic: OffsetCommitRequest.OffsetCommitRequestTopic, _ view: TopicView?) {
-        var (existing, missing) = (topic, topic)
-        existing.name = view?.name ?? topic.name
-        existing.partitions = topic.partitions.filter { view?.image.partitions[$0.partitionIndex] != nil }
-        if !existing.partitions.isEmpty { known.topics.append(existing) }
-        guard existing.partitions.count < topic.partitions.count else { return }
-        missing.partitions = topic.partitions.filter { view?.image.partitions[$0.partitionIndex] == nil }
-        let code: ErrorCode = usesIds && view == nil ? .unknownTopicId : .unknownTopicOrPartition
-        unknown.append(.init(refusing: missing, code))
-    }
-
-    /// Returns the response to the whole request, with one entry for each topic. `response` is that to `known`.
-    func complete(_ response: OffsetCommitResponse) -> OffsetCommitResponse {
-        guard !unknown.isEmpty || response.topics.count > 1 else { return response }
-        var topics: [OffsetCommitResponse.OffsetCommitResponseTopic] = []
-        let all = unknown + response.topics
-        if usesIds {
-            topics.append(all, by: \.topicId) { $0.partitions += $1.partitions }
-        } else {
-            topics.append(all, by: \.name) { $0.partitions += $1.partitions }
+extension OffsetCommit {
+    fileprivate init(_ request: OffsetCommitRequest) {
+        let topics = request.topics.map { topic in
+            Topic(
+                topic.name, id: topic.topicId,
+                topic.partitions.map {
+                    .init(
+                        $0.partitionIndex, offset: $0.committedOffset, leaderEpoch: $0.committedLeaderEpoch,
+                        metadata: $0.committedMetadata)
+                })
         }
-        return OffsetCommitResponse { $0.topics = topics }
+        self.init(
+            topics, of: request.groupId, by: request.memberId, instance: request.groupInstanceId,
+            epoch: request.generationIdOrMemberEpoch, retentionMs: request.retentionTimeMs)
+    }
+}
+
+extension OffsetCommitResponse {
+    fileprivate init(_ result: [OffsetCommit.Topic]) {
+        self.init {
+            $0.topics = result.map { topic in
+                .init {
+                    ($0.name, $0.topicId) = (topic.name, topic.id)
+                    $0.partitions = topic.partitions.map { done in
+                        .init { ($0.partitionIndex, $0.errorCode) = (done.index, done.error) }
+                    }
+                }
+            }
+        }
     }
 }
 

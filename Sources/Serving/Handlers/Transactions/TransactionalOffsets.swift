@@ -2,8 +2,6 @@
 // transaction, as any other one does.
 
 import Basics
-import ClusterImage
-import Coordination
 import Coordinators
 import Groups
 import Log
@@ -19,20 +17,20 @@ enum TransactionalOffsetsHandler {
     fileprivate static let firstVersionWithTopicIds: Int16 = 6
 
     static func handle(_ request: TxnOffsetCommitRequest, _ call: Call) {
-        let parts = CommitParts(
-            OffsetCommitRequest(request), usesIds: call.version >= firstVersionWithTopicIds, call.shard.view)
-        func answer(_ response: OffsetCommitResponse) {
-            call.answer(TxnOffsetCommitResponse(parts.complete(response), version: call.version))
-        }
-        func refuse(_ code: ErrorCode) { answer(.error(parts.known, code)) }
-        guard !parts.known.topics.isEmpty else { return answer(OffsetCommitResponse()) }
+        let parts = CommitParts(OffsetCommit(request), usesIds: call.version >= firstVersionWithTopicIds, call.shard.view)
+        func answer(_ result: [OffsetCommit.Topic]) { call.answer(TxnOffsetCommitResponse(result, version: call.version)) }
+        func refuse(_ code: ErrorCode) { answer(parts.refused(code)) }
+        guard !parts.isEmpty else { return refuse(.unknownTopicOrPartition) }
         guard !request.groupId.isEmpty else { return refuse(.invalidGroupId) }
         guard let partition = CoordinatorTopic.groups.partition(of: request.groupId, in: call.shard.view) else {
             return refuse(.notCoordinator)
         }
         let write = { (permit: UInt64?) in
             let transaction = OffsetTransaction(producerId: request.producerId, epoch: request.producerEpoch, permit: permit)
-            commit(parts.known, in: transaction, call, then: answer)
+            var client = call.groupClient()
+            // The version of OffsetCommit whose errors the client knows. Since version 9 they include those of KIP-848 groups.
+            client.version = call.version >= firstVersionWithTopicIds ? 9 : 8
+            call.shard.groups.commit(parts, in: transaction, by: client, within: call.postDelay, then: answer)
         }
         call.waitsForOthers()
         let producer = ProducerIdentity(id: request.producerId, epoch: request.producerEpoch)
@@ -52,21 +50,6 @@ enum TransactionalOffsetsHandler {
             }
         }
     }
-
-    private static func commit(
-        _ request: OffsetCommitRequest, in transaction: OffsetTransaction, _ call: Call,
-        then: @escaping (OffsetCommitResponse) -> Void
-    ) {
-        var client = call.groupClient()
-        // The version of OffsetCommit whose errors the client knows. Since version 9 they include those of KIP-848 groups.
-        client.version = call.version >= firstVersionWithTopicIds ? 9 : 8
-        let asked = client
-        call.askCoordinator(of: request.groupId) { core, token, moment in
-            core.commitOffsets(request, in: transaction, asked, token, moment)
-        } then: { outcome in
-            then(outcome.reply { .error(request, $0) })
-        }
-    }
 }
 
 extension ErrorCode {
@@ -84,44 +67,32 @@ extension ErrorCode {
     }
 }
 
-extension OffsetCommitRequest {
+extension OffsetCommit {
     fileprivate init(_ request: TxnOffsetCommitRequest) {
-        self.init {
-            $0.groupId = request.groupId
-            $0.generationIdOrMemberEpoch = request.generationIdOrMemberEpoch
-            $0.memberId = request.memberId
-            $0.groupInstanceId = request.groupInstanceId
-            $0.topics = request.topics.map { topic in
-                OffsetCommitRequestTopic {
-                    $0.name = topic.name
-                    $0.topicId = topic.topicId
-                    $0.partitions = topic.partitions.map { partition in
-                        OffsetCommitRequestPartition {
-                            $0.partitionIndex = partition.partitionIndex
-                            $0.committedOffset = partition.committedOffset
-                            $0.committedLeaderEpoch = partition.committedLeaderEpoch
-                            $0.committedMetadata = partition.committedMetadata
-                        }
-                    }
-                }
-            }
+        let topics = request.topics.map { topic in
+            Topic(
+                topic.name, id: topic.topicId,
+                topic.partitions.map {
+                    .init(
+                        $0.partitionIndex, offset: $0.committedOffset, leaderEpoch: $0.committedLeaderEpoch,
+                        metadata: $0.committedMetadata)
+                })
         }
+        self.init(
+            topics, of: request.groupId, by: request.memberId, instance: request.groupInstanceId,
+            epoch: request.generationIdOrMemberEpoch)
     }
 }
 
 extension TxnOffsetCommitResponse {
     /// `version` is that of the request, whose clients do not know all errors.
-    fileprivate init(_ response: OffsetCommitResponse, version: Int16) {
+    fileprivate init(_ result: [OffsetCommit.Topic], version: Int16) {
         self.init {
-            $0.topics = response.topics.map { topic in
-                TxnOffsetCommitResponseTopic {
-                    $0.name = topic.name
-                    $0.topicId = topic.topicId
-                    $0.partitions = topic.partitions.map { partition in
-                        TxnOffsetCommitResponsePartition {
-                            $0.partitionIndex = partition.partitionIndex
-                            $0.errorCode = partition.errorCode.of(version)
-                        }
+            $0.topics = result.map { topic in
+                .init {
+                    ($0.name, $0.topicId) = (topic.name, topic.id)
+                    $0.partitions = topic.partitions.map { done in
+                        .init { ($0.partitionIndex, $0.errorCode) = (done.index, done.error.of(version)) }
                     }
                 }
             }
