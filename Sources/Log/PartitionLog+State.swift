@@ -63,7 +63,7 @@ extension PartitionLog {
     package struct Published: Sendable {
         /// Never empty, by rising base offset.
         package var segments: [Segment]
-        /// `active.base <= end`.
+        /// `active.base <= end`. Only truncation and a restart of the log lower it.
         package var end: Offset
         /// Published bytes of the last segment.
         package var activeSize: Int {
@@ -71,6 +71,7 @@ extension PartitionLog {
         }
         /// The first batch of the last append, if the last segment has it. Readers that keep up begin there, without a search.
         var lastAppend: (offset: Offset, position: Int)?
+        /// `startOffset <= end`. Only truncation and a restart of the log lower it.
         package var startOffset: Offset
         /// How often the log was truncated. Offsets and segments of an earlier count may have other records now.
         package var truncationCount = 0
@@ -93,7 +94,7 @@ extension PartitionLog {
 
     /// What is on the disk. Syncs, compaction and the end of an append take the lock, on any thread; so do metrics.
     struct DurabilityState: Sendable {
-        /// Bytes that this process appended, and how many of them are synced.
+        /// Bytes that this process appended, and how many of them are synced: `syncedBytes <= appendedBytes`.
         var appendedBytes = 0
         var syncedBytes = 0
         /// When the oldest record was appended that no sync covers yet.

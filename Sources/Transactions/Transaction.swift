@@ -16,13 +16,15 @@ package struct Transaction: Hashable, Sendable {
     package var previousProducerId: Int64 = -1
     /// The producer id after the end of the transaction; -1 if it does not change.
     package var nextProducerId: Int64 = -1
-    /// -1 until the first InitProducerId is answered.
+    /// -1 until the first InitProducerId is answered. Only rises for one `producerId`.
     package var epoch: Int16
     /// The epoch before the last change, for a producer that repeats its request; -1 if no producer may. The record has it only
     /// in the state `empty`, in a field that Kafka does not know.
     package var lastEpoch: Int16 = -1
     package var timeoutMs: Int32
+    /// A decision is never changed: `prepareCommit` only becomes `completeCommit`, and `prepareAbort` only `completeAbort`.
     package var state = TransactionState.empty
+    /// Only grow while the state is `ongoing`, and stay until all have their markers.
     package var partitions: Set<TopicPartition> = []
     /// When the first partition was added, in milliseconds of the wall clock; -1 without a transaction.
     package var startMs: Int64 = -1

@@ -12,8 +12,10 @@ import WireProtocol
 
 package struct ShareGroup: Sendable {
     package let id: String
+    /// Each decision that changes it raises it.
     package private(set) var epoch: Int32 = 1
     package private(set) var metadataHash: Int64 = 0
+    /// The epoch for which the target assignment was made. Decisions keep `targetEpoch <= epoch`.
     package private(set) var targetEpoch: Int32 = 1
     /// When the target assignment was made; 0 if the next one need not wait for the assignment interval.
     package private(set) var targetTimestamp: Int64 = 0

@@ -21,7 +21,7 @@ package struct StreamsGroup: Sendable {
     package private(set) var metadata = StreamsGroupMetadataValue { $0.epoch = 1 }
     /// The first member's topology. It stays until the group is deleted.
     private(set) var topology: Topology?
-    /// The epoch for which the target assignment was made.
+    /// The epoch for which the target assignment was made. Decisions keep `targetEpoch <= epoch`.
     package private(set) var targetEpoch: Int32 = 1
     /// When the target assignment was made; 0 if the next one need not wait for the assignment interval.
     private(set) var targetTimestamp: Int64 = 0
@@ -62,6 +62,7 @@ package struct StreamsGroup: Sendable {
 
     init(id: String) { self.id = id }
 
+    /// Each decision that changes it raises it.
     package var epoch: Int32 { metadata.epoch }
     package var isEmpty: Bool { members.isEmpty }
 

@@ -21,9 +21,11 @@ package struct ProducerStates: Sendable {
     }
 
     package struct Producer: Hashable, Sendable {
+        /// The highest epoch of its batches and markers: `record` only raises it.
         package var epoch: Int16
-        /// The last batches, in the order of the log.
+        /// The last batches, in the order of the log: `batches.count <= rememberedBatchesMax`.
         package var batches: [Batch] = []
+        /// That of the last marker; -1 without one. A leader appends no marker with a lower one.
         package var coordinatorEpoch: Int32 = -1
         /// The first offset of the open transaction, or none.
         package var transactionStart: Offset = .none
