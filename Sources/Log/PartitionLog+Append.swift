@@ -113,6 +113,9 @@ extension PartitionLog {
                 if let hasRoom, verdict == .append, origin.needsRoom, !hasRoom(batch.header) { verdict = .noRoom }
                 switch verdict {
                 case .append:
+                    assert(
+                        writer.producers.isInSequence(batch.header, from: origin),
+                        "a producer's batches are appended once, in order")
                     batch.assignOffset(plan.after.endOffset, epoch: epoch)
                     plan.add(batch, configuration, &writer.producers)
                     writer.permits.remove(for: batch, origin)

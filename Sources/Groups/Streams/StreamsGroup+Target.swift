@@ -34,6 +34,7 @@ extension StreamsGroup {
     mutating func raiseEpoch(with metadata: StreamsGroupMetadataValue, _ context: GroupContext, _ result: inout GroupResult) {
         var next = metadata
         next.epoch = epoch == .max ? .max : max(epoch, targetEpoch == .max ? 0 : targetEpoch, 0) + 1
+        precondition(next.epoch > epoch || epoch == .max, "the epoch of a group only rises")
         emit(.group(next), &result)
         history.rebalanceBegins("epoch \(epoch)", context.moment)
     }

@@ -117,6 +117,18 @@ package struct ProducerStates: Sendable {
         return (marker?.coordinatorEpoch ?? .max) < producer.coordinatorEpoch ? .fencedCoordinator : .append
     }
 
+    /// Whether a batch is the next of its producer, so that the log has each sequence number of an epoch once, and in order. True for
+    /// a batch that no client has sent or that has no sequence number, and for a producer that is not known.
+    func isInSequence(_ header: BatchHeader, from origin: AppendOrigin) -> Bool {
+        guard case .producer = origin, header.hasProducerId, !header.isControl, header.baseSequence >= 0,
+            let producer = producers[header.producerId]
+        else { return true }
+        guard header.producerEpoch == producer.epoch else {
+            return header.producerEpoch > producer.epoch && header.baseSequence == 0
+        }
+        return header.baseSequence == max(0, BatchHeader.sequence(producer.batches.last?.lastSequence ?? -1, advancedBy: 1))
+    }
+
     /// Whether a transaction of the producer is open in this epoch.
     func hasOpenTransaction(of producerId: Int64, epoch: Int16) -> Bool {
         guard let producer = producers[producerId] else { return false }
