@@ -6,6 +6,7 @@
 // share a batch. `PartitionCoordinator` decides when a reply leaves.
 
 import Basics
+import Channel
 package import Coordination
 package import Environment
 import Log
@@ -51,8 +52,8 @@ package final class CoordinatorDriver<Core: CoordinatorCore> {
 
     /// Delay before a log that could not be read is read again.
     private static var retryDelayMax: Duration { .seconds(5) }
-    /// Delay after the first failed append. It doubles with each failure, up to `retryDelayMax`.
-    private static var retryDelayMin: Duration { .milliseconds(200) }
+    /// The delays after failed appends.
+    private static var backoff: Backoff { Backoff(from: .milliseconds(200), to: retryDelayMax) }
 
     private let loopContext: LoopContext
     private let loop: any EventLoop
@@ -69,7 +70,7 @@ package final class CoordinatorDriver<Core: CoordinatorCore> {
     /// Batches in flight of present and former coordinators, by partition.
     private var unwritten: [Int32: Int] = [:]
     /// Delay after the next failure, for partitions whose last append failed.
-    private var retryDelays: [Int32: Duration] = [:]
+    private var backoffs: [Int32: Backoff] = [:]
     private var isClosed = false
 
     package init(_ kind: CoordinatorKind<Core>, _ context: LoopContext, among drivers: PerLoop<CoordinatorDriver>) {
@@ -361,7 +362,7 @@ package final class CoordinatorDriver<Core: CoordinatorCore> {
         switch progress {
         case .parked: break
         case .done(.appended(let offset, _)), .done(.duplicate(let offset, _, _)):
-            retryDelays[context.partition] = nil
+            backoffs[context.partition] = nil
             sendReplies(context.coordinator.committed(upTo: number, at: offset), of: context)
             performEffects(context)
         case .done(.rejected(let error)): return handleFailure(error, context)
@@ -386,8 +387,7 @@ package final class CoordinatorDriver<Core: CoordinatorCore> {
                 context.completions.removeValue(forKey: request)?(.failure(.notAvailable))
             }
         }
-        let delay = retryDelays[context.partition] ?? CoordinatorDriver.retryDelayMin
-        retryDelays[context.partition] = min(delay * 2, CoordinatorDriver.retryDelayMax)
+        let delay = backoffs[context.partition, default: CoordinatorDriver.backoff].next()
         reload(context, after: delay, error == .notLeader ? .notCoordinator : .loading)
     }
 

@@ -3,6 +3,7 @@
 
 package import Basics
 package import Bytes
+import Channel
 package import Environment
 import Log
 import Metadata
@@ -79,14 +80,14 @@ package struct OffsetSearch: Sendable {
         for caller: any Caller, on loop: any EventLoop, until deadline: Instant,
         then: @escaping ([Result<Found, PartitionError>]) -> Void
     ) {
-        var (deadline, delay) = (deadline, Duration.milliseconds(5))
+        var (deadline, backoff) = (deadline, Backoff(from: .milliseconds(10), to: .milliseconds(200)))
         func finish(_ results: [Result<Found, PartitionError>]) {
             let late = results.indices.filter { if case .failure(.bucketIsLate) = results[$0] { true } else { false } }
             guard !late.isEmpty, loop.now < deadline, caller.canBeAnswered else { return then(results) }
             caller.park { _ in deadline = loop.now }
             var rest = self
-            (rest.parts, delay) = (late.map { parts[$0] }, min(delay * 2, .milliseconds(200)))
-            _ = loop.schedule(at: loop.now + delay) {
+            rest.parts = late.map { parts[$0] }
+            _ = loop.schedule(at: loop.now + backoff.next()) {
                 rest.run(for: caller) { found in
                     var all = results
                     for (index, result) in zip(late, found) { all[index] = result }
