@@ -1,7 +1,6 @@
 // The management API of AMQP for commands and the console, as a resource that only Martlet has (Docs/decisions/0006). Its name is the method
 // and the target of a request. The text of the response is the status, a blank, and the body. Bodies come in pieces, one for each entry.
 
-import Access
 import Amqp
 import Authorization
 import Basics
@@ -18,7 +17,7 @@ enum AmqpManagement {
     static func explain(_ names: [String], _ call: Call, _ completion: @escaping ([Explanations.Result]) -> Void) {
         // One answer only: a request may name many resources.
         guard let name = names.first, name.hasPrefix("GET ") else { return completion([]) }
-        serve(name, body: "", mayChange: call.access?.allows(.alterConfigs, .cluster, isListing: true) ?? true, call) {
+        serve(name, body: "", mayChange: call.access?.mayManageAmqp(isListing: true) ?? true, call) {
             // Clients sort entries by their names.
             let entries = $0.wirePieces.enumerated().map { (name: "\(1_000_000 + $0)", value: $1) }
             completion([Explanations.result(DescribeConfigsRequest.amqpType, name, entries)])
@@ -30,7 +29,7 @@ enum AmqpManagement {
         guard call.context.origin.kind == .broker, request.resources.count == 1, !request.validateOnly,
             case let resource = request.resources[0], resource.resourceType == DescribeConfigsRequest.amqpType
         else { return false }
-        guard call.access?.allows(.alterConfigs, .cluster) ?? true else {
+        guard call.access?.mayManageAmqp(isListing: false) ?? true else {
             call.answer(request.errorResponse(.clusterAuthorizationFailed))
             return true
         }

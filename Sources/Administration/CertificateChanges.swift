@@ -1,7 +1,6 @@
 // Changes of the certificates of a listener by AlterConfigs (KIP-226). The broker of the listener checks that it can use them
 // before the controller stores the change. It reads the files again even if their names stay the same.
 
-import Access
 import Authorization
 import Basics
 import ClusterImage
@@ -40,7 +39,7 @@ enum CertificateChanges {
         let node = call.shard.node
         // Nobody learns of files on the broker without the right; the controller refuses the request.
         guard !brokers.isEmpty, call.context.origin.kind == .broker, let security = node.security,
-            call.access?.allows(.alterConfigs, .cluster) ?? true
+            call.access?.mayConfigureNode() ?? true
         else { return ControllerHandler.forward(request, for: call, completion) }
         let own = "\(node.nodeId)"
         let others = brokers.filter { $0 != own }

@@ -1,6 +1,5 @@
 // Lists the connections of this node, and closes one, for people who look after it.
 
-import Access
 import Authorization
 import Basics
 import Controller
@@ -54,7 +53,7 @@ enum ConnectionChanges {
         func answer(_ code: ErrorCode, _ message: String? = nil) {
             call.answer(IncrementalAlterConfigsResponse(resource, code, message))
         }
-        guard call.access?.allows(.alter, .cluster) ?? true else {
+        guard call.access?.mayCloseConnections() ?? true else {
             answer(.clusterAuthorizationFailed, ErrorCode.clusterAuthorizationFailed.message)
             return true
         }

@@ -2,7 +2,6 @@
 // IncrementalAlterConfigs changes them until the process ends. The node that gets the request changes its own loggers, and
 // forwards the rest of the request to the controller.
 
-import Access
 import Authorization
 import Basics
 import ClusterImage
@@ -34,7 +33,7 @@ enum LoggerLevels {
         let isLogger = { (resource: Resource) in resource.resourceType == ConfigurationResource.Kind.brokerLogger.rawValue }
         let named = request.resources.filter(isLogger)
         guard !named.isEmpty else { return false }
-        let isAllowed = call.access?.allows(.alterConfigs, .cluster) ?? true
+        let isAllowed = call.access?.mayConfigureNode() ?? true
         let counts = Dictionary(named.map { ($0.resourceName, 1) }, uniquingKeysWith: +)
         let results = named.map { resource in
             let failure =

@@ -1,7 +1,6 @@
 // Changes of client metrics subscriptions by AlterConfigs (KIP-714). The broker checks the regular expressions in them, since the
 // controller's decisions use none.
 
-import Access
 import Authorization
 import ClusterImage
 import Controller
@@ -18,7 +17,7 @@ enum SubscriptionChanges {
         _ request: Request, for call: Call, _ completion: @escaping (Request.Response) -> Void
     ) {
         // Without the right, the controller refuses the request.
-        let failures = call.access?.allows(.alterConfigs, .cluster) ?? true ? request.resources.compactMap(failure) : []
+        let failures = call.access?.mayConfigureNode() ?? true ? request.resources.compactMap(failure) : []
         guard !failures.isEmpty else { return CertificateChanges.forward(request, for: call, completion) }
         var rest = request
         rest.remove(.clientMetrics, Set(failures.map(\.resource.name)))

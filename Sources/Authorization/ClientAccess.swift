@@ -1,4 +1,6 @@
 // What one client may do. The connection of the client has it, or the request that a broker has forwarded.
+//
+// Only this room names operations and resources. Other rooms ask by `GuardedRequest`, or the questions of ClientAccess+Questions.swift.
 
 package import Access
 package import Basics
@@ -72,7 +74,7 @@ package final class ClientAccess {
     /// Whether the client may do `operation`. The audit log gets refusals and the first of equal permissions, but nothing of a
     /// request that lists what the client may see (`isListing`). With `hasAlternative` it gets no refusal: another right may
     /// still allow the request.
-    package func allows(
+    func allows(
         _ operation: AccessOperation, _ resource: Resource, isListing: Bool = false, hasAlternative: Bool = false
     ) -> Bool {
         let question = Question(operation: operation, resource: resource)
@@ -91,7 +93,8 @@ package final class ClientAccess {
     }
 
     /// Whether the client was allowed to do the same before, by the same rules. The audit log gets nothing.
-    package func hasAllowed(_ operation: AccessOperation, _ type: ResourceType, _ name: String) -> Bool {
+    @inline(__always)
+    func hasAllowed(_ operation: AccessOperation, _ type: ResourceType, _ name: String) -> Bool {
         remembers(Question(operation: operation, resource: Resource(type, name)))
     }
 
@@ -102,7 +105,7 @@ package final class ClientAccess {
         return true
     }
 
-    package func allows(_ operation: AccessOperation, _ type: ResourceType, _ name: String, isListing: Bool = false) -> Bool {
+    func allows(_ operation: AccessOperation, _ type: ResourceType, _ name: String, isListing: Bool = false) -> Bool {
         allows(operation, Resource(type, name), isListing: isListing)
     }
 
@@ -113,15 +116,15 @@ package final class ClientAccess {
     }
 
     /// The name of a topic that a request names by name or by id; nil for an unknown id.
-    package func name(of name: String?, _ id: Uuid) -> String? { id == .zero ? name : image.topics[id]?.name }
+    func name(of name: String?, _ id: Uuid) -> String? { id == .zero ? name : image.topics[id]?.name }
 
     /// Whether the client may do `operation` to at least one resource of the type.
-    package func allowsAny(_ operation: AccessOperation, _ type: ResourceType) -> Bool {
+    func allowsAny(_ operation: AccessOperation, _ type: ResourceType) -> Bool {
         authorizer.allowsAny(principal, from: address, operation, type)
     }
 
     /// The operations that the client may do to the resource, as a bit set of their numbers (KIP-430).
-    package func operations(_ resource: Resource) -> Int32 {
+    func operations(_ resource: Resource) -> Int32 {
         resource.type.operations.reduce(0) { bits, operation in
             allows(operation, resource, isListing: true) ? bits | 1 << operation.rawValue : bits
         }

@@ -1,5 +1,5 @@
-// Which rights a request needs, and what becomes of it without them. Handlers know nothing of rights: they get only what the client may
-// ask for, and their response is completed with the refusals.
+// Which rights a request needs, and what becomes of it without them. Handlers get only what the client may ask for, and their response is
+// completed with the refusals. The few that must ask for themselves do so by ClientAccess+Questions.swift.
 
 package import Access
 package import WireProtocol

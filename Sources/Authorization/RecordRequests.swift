@@ -29,13 +29,6 @@ extension FetchRequest: GuardedRequest {
     }
 }
 
-extension ClientAccess {
-    /// Whether the client may fetch from a topic; a follower needs the right of a node.
-    package func allowsFetch(from topic: String, isFollower: Bool) -> Bool {
-        isFollower ? allows(.clusterAction, .cluster) : allows(.read, .topic, topic)
-    }
-}
-
 extension ListOffsetsRequest: GuardedRequest {
     package mutating func restrict(to access: ClientAccess, _ form: RequestForm) -> Restriction<ListOffsetsResponse> {
         let refused = topics.removeRefused { access.allows(.describe, .topic, $0.name) }

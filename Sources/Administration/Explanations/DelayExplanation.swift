@@ -8,7 +8,6 @@
 // IncrementalAlterConfigs cancels records by deleting the entry `all`, or `key` or `id` with a value. The message of its response has the two
 // numbers of `logs`, that of the cancelled records, and perhaps why others were not.
 
-import Access
 import Authorization
 import Basics
 import Bytes
@@ -67,7 +66,7 @@ enum DelayExplanation {
             call.answer(IncrementalAlterConfigsResponse(resource, code, message))
         }
         let chosen = resource.configs.count == 1 ? filter(resource.configs[0].name, resource.configs[0].value) : nil
-        if !(call.access?.allows(.delete, Resource(.topic, resource.resourceName)) ?? true) {
+        if !(call.access?.mayCancelDelayedRecords(of: resource.resourceName) ?? true) {
             answer(.topicAuthorizationFailed)
         } else if let chosen, request.resources.count == 1, !request.validateOnly {
             guard let topic = call.shard.view.topic(resource.resourceName) else {

@@ -1,7 +1,6 @@
 // Fetch: tells a `ReadOperation` what to read, and makes the response of its results. `FetchSessions` says which partitions a request reads,
 // and `Fetch+Followers` has what only fetches of followers need.
 
-import Access
 import Authorization
 import Basics
 import Bytes
@@ -51,7 +50,7 @@ final class FetchHandler: ReadClient {
     private static func respondAtOnce(_ terms: FetchTerms, _ position: FetchPosition, _ topic: TopicView, _ call: Call) -> Bool {
         let shard = call.shard
         guard terms.sessionEpoch == FetchSessionEpoch.final, terms.sessionId == 0, terms.replicaId < 0, terms.minBytes <= 1,
-            !shard.limited.fetch, !shard.limited.request, call.access?.hasAllowed(.read, .topic, topic.name) ?? true
+            !shard.limited.fetch, !shard.limited.request, call.access?.wasAllowedToFetch(from: topic.name) ?? true
         else { return false }
         let source = PartitionReader.Source(
             position.partition, of: topic, ReadPosition(position), mayUseFollower: call.version >= 11, rack: "", shard.context)
@@ -93,7 +92,7 @@ final class FetchHandler: ReadClient {
         var bytesMax = terms.bytesMax(in: shard)
         if let follower {
             call.kind = .replication
-            if call.access?.allows(.clusterAction, .cluster) ?? true {
+            if call.access?.isNode() ?? true {
                 recordFollowerProgress(follower, brokerEpoch: terms.replicaEpoch)
             }
         } else {
@@ -118,7 +117,7 @@ final class FetchHandler: ReadClient {
             let (key, position) = (partitions[index].key, partitions[index].position)
             let topic = topic(key)
             if let access, let name = usesTopicIds ? topic?.name : key.topicName,
-                !access.allowsFetch(from: name, isFollower: follower != nil)
+                !access.mayFetch(from: name, isFollower: follower != nil)
             {
                 return .known(PartitionRead(.notAllowed))
             }

@@ -1,6 +1,5 @@
 // ListOffsets: the offsets of timestamps, and of special values such as the earliest and latest offset. `OffsetSearch` finds them.
 
-import Access
 import Authorization
 import Basics
 import Environment
@@ -28,7 +27,7 @@ enum ListOffsetsHandler {
             for partition in topic.partitions {
                 let isRepeated = repeated.contains(TopicPartition(topic.name, partition.partitionIndex))
                 var target = isRepeated ? nil : target(partition.timestamp, ofAnyReplica ? .max : call.version)
-                if case .beginning = target, !(call.access?.allows(.clusterAction, .cluster) ?? true) { target = nil }
+                if case .beginning = target, !(call.access?.isNode() ?? true) { target = nil }
                 let epoch = ofAnyReplica ? nil : LeaderEpoch(partition.currentLeaderEpoch)
                 // What cannot be searched has the errors of the partition first.
                 search.add(target ?? .nothing, in: partition.partitionIndex, of: view, epoch: epoch, context)

@@ -1,6 +1,5 @@
 // Produce: gives the record batches of a request to a `SingleAppend` or an `AppendOperation`, and makes the response of the results.
 
-import Access
 import Authorization
 import Basics
 import Bytes
@@ -32,7 +31,7 @@ enum ProduceHandler {
         let context = call.shard.context
         guard let request = SingleProduceRequest(reader, version: call.version), (-1...1).contains(request.acks),
             let topic = context.topic(request.topicName, request.topicId),
-            call.access?.hasAllowed(.write, .topic, topic.name) ?? true
+            call.access?.wasAllowedToProduce(to: topic.name) ?? true
         else { return false }
         let (index, allowsZstd) = (request.partition, call.version >= firstVersionWithZstd)
         var budget = ProduceBatchValidator.briefBytesMax
