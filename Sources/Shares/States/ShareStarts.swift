@@ -37,6 +37,27 @@ package struct ShareStarts {
         }
     }
 
+    /// Sets where a group without members begins to read. `then` gets the error of the group, or the result of each partition.
+    package func alter(
+        _ starts: [Uuid: [Int32: Int64?]], of groupId: String, isLastTry: Bool = false,
+        then: @escaping (ErrorCode, [SharePartitionKey: ErrorCode]) -> Void
+    ) {
+        groups.ask(groupId) { core, token, moment in
+            core.alterShareOffsets(groupId, starts, token, moment)
+        } then: { outcome in
+            switch outcome {
+            case .success(let change):
+                guard let initialization = change.initialization else { return then(change.code, [:]) }
+                begin(initialization) { results in
+                    guard !isLastTry, results.values.contains(.fencedStateEpoch) else { return then(.none, results) }
+                    // A former group with this id has left states with higher epochs. The group is above them now.
+                    alter(starts, of: groupId, isLastTry: true, then: then)
+                }
+            case .failure(let error): then(error.code, [:])
+            }
+        }
+    }
+
     /// Finds the epoch of states that a former group with the same id has left behind; nil if there is none.
     private func findFormerEpoch(_ keys: [SharePartitionKey], then: @escaping (Int32?) -> Void) {
         guard !keys.isEmpty else { return then(nil) }
@@ -67,6 +88,19 @@ package struct ShareStarts {
             switch outcome {
             case .success(let change): then(change.code)
             case .failure(let error): then(error.code)
+            }
+        }
+    }
+
+    /// Deletes the states that a group without members has in `topics`. `then` gets the error of the group, or the result of each topic.
+    package func delete(topics: Set<Uuid>, of groupId: String, then: @escaping (ErrorCode, [Uuid: ErrorCode]) -> Void) {
+        groups.ask(groupId) { core, token, moment in
+            core.beginShareDeletion(groupId, topics, token, moment)
+        } then: { outcome in
+            switch outcome {
+            case .success(.needsDeletionOfStates(let partitions)): delete(partitions, of: groupId) { then(.none, $0) }
+            case .success(.finished(let code)): then(code, [:])
+            case .failure(let error): then(error.code, [:])
             }
         }
     }

@@ -3,9 +3,6 @@
 import Authorization
 import Basics
 import ClusterImage
-import Coordinators
-import Groups
-import Metadata
 import Replicas
 import Shares
 import WireProtocol
@@ -38,36 +35,13 @@ enum AlterShareOffsetsHandler {
                 }
             }
         }
-        alter(request.groupId, starts, call, isLastTry: false) { code, results in
+        call.shard.shares.starts.alter(starts, of: request.groupId) { code, results in
             guard code == .none else { return fail(code, call) }
             respond(to: request, codes.merging(results) { $1 }, call)
         }
     }
 
     private static func fail(_ code: ErrorCode, _ call: Call) { call.answer(AlterShareGroupOffsetsResponse(refused: code)) }
-
-    private static func alter(
-        _ groupId: String, _ starts: [Uuid: [Int32: Int64?]], _ call: Call, isLastTry: Bool,
-        then: @escaping (ErrorCode, [SharePartitionKey: ErrorCode]) -> Void
-    ) {
-        call.shard.groups.ask(groupId) { core, token, moment in
-            core.alterShareOffsets(groupId, starts, token, moment)
-        } then: { outcome in
-            switch outcome {
-            case .success(let change):
-                guard let initialization = change.initialization else { return then(change.code, [:]) }
-                call.shard.shares.starts.begin(initialization) { results in
-                    // A former group with this id has left states with higher epochs. The group is above them now.
-                    if !isLastTry, results.values.contains(.fencedStateEpoch) {
-                        alter(groupId, starts, call, isLastTry: true, then: then)
-                    } else {
-                        then(.none, results)
-                    }
-                }
-            case .failure(let error): then(error.code, [:])
-            }
-        }
-    }
 
     private static func respond(
         to request: AlterShareGroupOffsetsRequest, _ codes: [SharePartitionKey: ErrorCode], _ call: Call
@@ -101,17 +75,10 @@ enum DeleteShareOffsetsHandler {
     static func handle(_ request: DeleteShareGroupOffsetsRequest, _ call: Call) {
         if let code = changeError(request.groupId, call.shard) { return fail(code, call) }
         call.waitsForOthers()
-        let groupId = request.groupId
         let ids = Set(request.topics.compactMap { call.shard.view.topic($0.topicName)?.id })
-        call.shard.groups.ask(groupId) { core, token, moment in
-            core.beginShareDeletion(groupId, ids, token, moment)
-        } then: { outcome in
-            switch outcome {
-            case .success(.needsDeletionOfStates(let partitions)):
-                call.shard.shares.starts.delete(partitions, of: groupId) { respond(to: request, $0, call) }
-            case .success(.finished(let code)): fail(code, call)
-            case .failure(let error): fail(error.code, call)
-            }
+        call.shard.shares.starts.delete(topics: ids, of: request.groupId) { code, results in
+            guard code == .none else { return fail(code, call) }
+            respond(to: request, results, call)
         }
     }
 

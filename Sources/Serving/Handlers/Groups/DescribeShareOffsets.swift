@@ -2,14 +2,9 @@
 
 import Authorization
 import Basics
-import ClusterImage
 import Coordinators
 import Groups
-import Metadata
-import Operations
-import Peers
 import Replicas
-import Replication
 import Shares
 import WireProtocol
 
@@ -59,81 +54,27 @@ enum DescribeShareOffsetsHandler {
                 keys.insert(SharePartitionKey(groupId: groupId, topicId: id, partition: partition))
             }
         }
-        summarize(keys, call) { summaries in
-            let started = summaries.filter { key, found in
-                (try? found.get()).map { $0.startOffset != nil && $0.completeCount != nil } ?? false
-            }.keys
-            let partitions = started.compactMap { key in
-                view.topic(key.topicId).map { TopicPartition($0.name, key.partition) }
+        call.shard.shares.findProgress(of: keys) { found in
+            let described = topics.map { name, partitions in
+                let id = view.topic(name)?.id ?? .zero
+                return Topic {
+                    ($0.topicName, $0.topicId) = (name, id)
+                    $0.partitions = partitions.map {
+                        partition($0, found[SharePartitionKey(groupId: groupId, topicId: id, partition: $0)])
+                    }
+                }
             }
-            findEnds(of: partitions, call.shard.context) { ends in
-                add(
-                    Group {
-                        $0.groupId = groupId
-                        $0.topics = topics.map { name, partitions in
-                            Topic {
-                                $0.topicName = name
-                                $0.topicId = view.topic(name)?.id ?? .zero
-                                let id = $0.topicId
-                                $0.partitions = partitions.map { partition in
-                                    let key = SharePartitionKey(groupId: groupId, topicId: id, partition: partition)
-                                    return described(partition, summaries[key], ends[TopicPartition(name, partition)])
-                                }
-                            }
-                        }
-                    })
-            }
+            add(Group { ($0.groupId, $0.topics) = (groupId, described) })
         }
     }
 
-    /// Finds the high watermarks of partitions, at this broker or at the brokers that lead them.
-    private static func findEnds(
-        of partitions: [TopicPartition], _ context: LoopContext, then: @escaping ([TopicPartition: PeerOffset]) -> Void
-    ) {
-        var own: [TopicPartition: PeerOffset] = [:]
-        for id in partitions {
-            let topic = context.view.topic(id.topic)
-            if topic == nil { own[id] = PeerOffset(.unknownTopicOrPartition) }
-            guard let replica = topic?.replicas[id.partition], replica.leader != nil else { continue }
-            own[id] = PeerOffset(.none, replica.highWatermark)
-        }
-        context.peers.find(.end, of: partitions.filter { own[$0] == nil }, timeout: .seconds(10)) { then(own.merging($0) { $1 }) }
-    }
-
-    private typealias Summary = Result<ShareStateSummary, ShareStateError>
-
-    private static func summarize(
-        _ keys: Set<SharePartitionKey>, _ call: Call, then: @escaping ([SharePartitionKey: Summary]) -> Void
-    ) {
-        guard !keys.isEmpty else { return then([:]) }
-        var summaries: [SharePartitionKey: Summary] = [:]
-        for key in keys.sorted() {
-            call.shard.shares.states.summarize(key) { result in
-                summaries[key] = result
-                if summaries.count == keys.count { then(summaries) }
-            }
-        }
-    }
-
-    private static func described(
-        _ partition: Int32, _ found: Summary?, _ end: PeerOffset?
-    ) -> Partition {
+    private static func partition(_ index: Int32, _ progress: ShareProgress?) -> Partition {
         Partition {
-            $0.partitionIndex = partition
-            // A partition that does not exist has no state, which is no error in Kafka.
-            if let code = found?.code, code.isError, code != .unknownTopicOrPartition {
-                ($0.errorCode, $0.errorMessage) = (code, code.message)
-            }
-            let summary = try? found?.get()
-            $0.startOffset = summary?.startOffset ?? -1
-            $0.leaderEpoch = summary?.leaderEpoch ?? 0
-            guard let start = summary?.startOffset, let count = summary?.completeCount else { return }
-            guard let offset = end?.offset else {
-                $0.errorCode = end?.code ?? .leaderNotAvailable
-                $0.errorMessage = $0.errorCode.message
-                return
-            }
-            $0.lag = max(0, offset.rawValue - start - Int64(count))
+            $0.partitionIndex = index
+            if let code = progress?.error { ($0.errorCode, $0.errorMessage) = (code, code.message) }
+            $0.startOffset = progress?.startOffset ?? -1
+            $0.leaderEpoch = progress?.leaderEpoch ?? 0
+            if let lag = progress?.lag { $0.lag = lag }
         }
     }
 }
