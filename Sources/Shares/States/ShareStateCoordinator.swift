@@ -72,7 +72,7 @@ package struct ShareStateCoordinator: CoordinatorCore {
 
     mutating func emit(_ record: ShareStateRecord, _ result: inout ShareStateResult, _ moment: Moment) {
         replay(record, moment)
-        if case .snapshot(let key, let value) = record { offsets.decide(key, isTombstone: value == nil) }
+        if case .snapshot(let key, let value) = record { offsets.add(key, isTombstone: value == nil) }
         result.records.append(record)
         result.endPart()
         hasNewRecords = true

@@ -78,7 +78,7 @@ package final class ShareStateCoordinators {
             return completion(.refused(.invalidRequest, reason: "The number of a partition is never negative."))
         }
         let exists = context.view.topic(key.topicId)?.image.partitions[key.partition] != nil
-        let asked = Question<ShareStateCoordinator>({ question.decide(&$0, key, topicExists: exists, $1, $2) }) { outcome in
+        let asked = Question<ShareStateCoordinator>({ question.ask(&$0, key, topicExists: exists, $1, $2) }) { outcome in
             switch outcome {
             case .success(let reply): completion(reply)
             case .failure(let error): completion(.refused(error.code, reason: error.code.message))
@@ -145,7 +145,7 @@ extension ShareStatePartitionResult {
 // MARK: What each request asks of a coordinator
 
 extension InitializeShareGroupStateRequest.PartitionData: ShareStateQuestion {
-    package func decide(
+    package func ask(
         _ core: inout ShareStateCoordinator, _ key: SharePartitionKey, topicExists: Bool, _ token: ShareStateToken, _ moment: Moment
     ) -> ShareStateResult {
         core.initialize(
@@ -154,7 +154,7 @@ extension InitializeShareGroupStateRequest.PartitionData: ShareStateQuestion {
 }
 
 extension ReadShareGroupStateRequest.PartitionData: ShareStateQuestion {
-    package func decide(
+    package func ask(
         _ core: inout ShareStateCoordinator, _ key: SharePartitionKey, topicExists: Bool, _ token: ShareStateToken, _ moment: Moment
     ) -> ShareStateResult { core.read(key, leaderEpoch: leaderEpoch, topicExists: topicExists, token, moment) }
 }
@@ -169,7 +169,7 @@ extension ReadShareGroupStateResponse.PartitionResult: ShareStatePartitionResult
 }
 
 extension WriteShareGroupStateRequest.PartitionData: ShareStateQuestion {
-    package func decide(
+    package func ask(
         _ core: inout ShareStateCoordinator, _ key: SharePartitionKey, topicExists: Bool, _ token: ShareStateToken, _ moment: Moment
     ) -> ShareStateResult {
         let batches = stateBatches.compactMap { ShareStateBatch($0) }
@@ -185,13 +185,13 @@ extension WriteShareGroupStateRequest.PartitionData: ShareStateQuestion {
 }
 
 extension DeleteShareGroupStateRequest.PartitionData: ShareStateQuestion {
-    package func decide(
+    package func ask(
         _ core: inout ShareStateCoordinator, _ key: SharePartitionKey, topicExists: Bool, _ token: ShareStateToken, _ moment: Moment
     ) -> ShareStateResult { core.delete(key, topicExists: topicExists, token, moment) }
 }
 
 extension ReadShareGroupStateSummaryRequest.PartitionData: ShareStateQuestion {
-    package func decide(
+    package func ask(
         _ core: inout ShareStateCoordinator, _ key: SharePartitionKey, topicExists: Bool, _ token: ShareStateToken, _ moment: Moment
     ) -> ShareStateResult { core.summarize(key, topicExists: topicExists, token) }
 }

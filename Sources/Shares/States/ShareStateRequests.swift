@@ -24,7 +24,8 @@ package protocol ShareStateTopic: Sendable {
 /// What a request asks of one partition.
 package protocol ShareStateQuestion: Sendable {
     var partition: Int32 { get set }
-    func decide(
+    /// Calls the function of the core that decides this question.
+    func ask(
         _ core: inout ShareStateCoordinator, _ key: SharePartitionKey, topicExists: Bool, _ token: ShareStateToken, _ moment: Moment
     ) -> ShareStateResult
 }

@@ -31,7 +31,7 @@ struct SnapshotOffsets {
         lastBatch = offset
     }
 
-    mutating func decide(_ key: SharePartitionKey, isTombstone: Bool) { decided.append((key, isTombstone)) }
+    mutating func add(_ key: SharePartitionKey, isTombstone: Bool) { decided.append((key, isTombstone)) }
 
     /// The records of the last decision are in the batch `number` or, if they are many, also in earlier ones.
     mutating func recorded(in number: UInt64) {
