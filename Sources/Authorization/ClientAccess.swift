@@ -1,6 +1,7 @@
 // What one client may do. The connection of the client has it, or the request that a broker has forwarded.
 //
-// Only this room names operations and resources. Other rooms ask by `GuardedRequest`, or the questions of ClientAccess+Questions.swift.
+// Handlers ask by `GuardedRequest`, or the questions of ClientAccess+Questions.swift. Groups, which find topics after the request, get the
+// `subject` of their member.
 
 package import Access
 package import Basics

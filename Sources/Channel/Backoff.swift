@@ -1,4 +1,4 @@
-// The delay between attempts grows exponentially. Jitter is for connections, so that many clients do not reconnect at the same time.
+// The delay between attempts grows exponentially. Jitter is for what many clients or nodes repeat at once, such as connecting.
 
 /// Computes the delay before each retry.
 package struct Backoff: Sendable {

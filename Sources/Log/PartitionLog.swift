@@ -4,7 +4,6 @@
 
 package import Basics
 package import Environment
-import Records
 import Synchronization
 
 /// A partition's log. `PartitionLog+State.swift` says which of the three locks guards what.

@@ -6,8 +6,8 @@
 
 import Basics
 import Client
-import Reactor
 import Environment
+import Reactor
 import Records
 import Synchronization
 import WireProtocol

@@ -5,8 +5,8 @@
 
 import Basics
 import Client
-import Reactor
 import Environment
+import Reactor
 import Synchronization
 
 /// Settings of a member of a share group.

@@ -3,7 +3,8 @@
 //
 // The rule for retries: a question is sent once, and without a response the caller gets nil. Only the caller knows whether the question may
 // be repeated, and until when. It waits for the next delay of its `Backoff`, without jitter, and then finds the leader again, since another
-// broker may lead by then. After a success the delay is the lowest again.
+// broker may lead by then. After a success the delay is the lowest again. AMQP's mail, which goes to a broker and not to a leader,
+// has its own delays (`Amqp/Mail/Mailroom`).
 //
 // Owner: one loop.
 

@@ -1,8 +1,8 @@
 // Work from any thread for one loop that polls descriptors: an event loop, or that of the HTTP server. Values for a reader that has
 // nothing else to wait for go through a `WaitingQueue`.
 //
-// Invariant: messages run in the order of the posts. A post wakes the loop only if it waits or is about to, so that a post to a
-// busy loop needs no system call.
+// Invariant: messages run in the order of the posts. A post wakes an event loop only if it waits or is about to, so that a post to a
+// busy one needs no system call.
 
 import Basics
 import CLinux
@@ -17,7 +17,7 @@ package final class Mailbox: Sendable {
 
     private struct State {
         var messages: [Message] = []
-        /// The time when the loop wakes by itself; nil while it is awake.
+        /// The time when the loop wakes by itself; nil while it is known to be awake.
         var waitsUntil: Instant?
         var isClosed = false
     }

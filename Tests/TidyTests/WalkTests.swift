@@ -1,4 +1,4 @@
-// The walks of Docs/architecture.md: the files that a request passes, as the quoted lines under a heading name them.
+// The walks of Docs/architecture.md: the files to read for a request, as the quoted lines under a heading name them.
 
 import Foundation
 import Testing

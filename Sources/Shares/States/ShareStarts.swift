@@ -39,7 +39,11 @@ package struct ShareStarts {
 
     /// Sets where a group without members begins to read. `then` gets the error of the group, or the result of each partition.
     package func alter(
-        _ starts: [Uuid: [Int32: Int64?]], of groupId: String, isLastTry: Bool = false,
+        _ starts: [Uuid: [Int32: Int64?]], of groupId: String, then: @escaping (ErrorCode, [SharePartitionKey: ErrorCode]) -> Void
+    ) { alter(starts, of: groupId, isLastTry: false, then: then) }
+
+    private func alter(
+        _ starts: [Uuid: [Int32: Int64?]], of groupId: String, isLastTry: Bool,
         then: @escaping (ErrorCode, [SharePartitionKey: ErrorCode]) -> Void
     ) {
         groups.ask(groupId) { core, token, moment in

@@ -15,13 +15,13 @@ import Replicas
 package import WireProtocol
 
 /// How far the work on a share partition is done.
-package struct ShareStateSummary: Hashable, Sendable {
+struct ShareStateSummary: Hashable, Sendable {
     var stateEpoch: Int32
     /// The epoch of the leader that has read the state last.
-    package var leaderEpoch: Int32
+    var leaderEpoch: Int32
     /// Nil if no record was delivered yet.
-    package var startOffset: Int64?
-    package var completeCount: Int32?
+    var startOffset: Int64?
+    var completeCount: Int32?
 }
 
 package final class ShareStateClient {
@@ -99,7 +99,7 @@ package final class ShareStateClient {
         deletions.send(DeleteShareGroupStateRequest.PartitionData(), of: key) { completion($0.code) }
     }
 
-    package func summarize(_ key: SharePartitionKey, completion: @escaping (Result<ShareStateSummary, ShareStateError>) -> Void) {
+    func summarize(_ key: SharePartitionKey, completion: @escaping (Result<ShareStateSummary, ShareStateError>) -> Void) {
         // Without the topic there is no state, and a read must not create it.
         guard topic != nil else {
             return context.loop.runNext { completion(.success(ShareStateSummary(stateEpoch: 0, leaderEpoch: 0))) }

@@ -20,6 +20,7 @@ enum TransactionalOffsetsHandler {
         let parts = CommitParts(OffsetCommit(request), usesIds: call.version >= firstVersionWithTopicIds, call.shard.view)
         func answer(_ result: [OffsetCommit.Topic]) { call.answer(TxnOffsetCommitResponse(result, version: call.version)) }
         func refuse(_ code: ErrorCode) { answer(parts.refused(code)) }
+        // Then all partitions have their errors already.
         guard !parts.isEmpty else { return refuse(.unknownTopicOrPartition) }
         guard !request.groupId.isEmpty else { return refuse(.invalidGroupId) }
         guard let partition = CoordinatorTopic.groups.partition(of: request.groupId, in: call.shard.view) else {
