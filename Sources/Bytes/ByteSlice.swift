@@ -119,17 +119,15 @@ package struct ByteSlice: Sendable {
 extension ByteSlice: Equatable {
     @usableFromInline package static func == (left: ByteSlice, right: ByteSlice) -> Bool {
         guard left.count == right.count else { return false }
+        let last = left.count - 8
+        guard last >= 0 else { return (0..<left.count).allSatisfy { left[$0] == right[$0] } }
         var position = 0
-        // Compares eight bytes at a time. Each load checks its position.
-        while position + 8 <= left.count {
+        // Compares eight bytes at a time; the last eight may overlap with those before. Each load checks its position.
+        while position < last {
             guard left.load(UInt64.self, at: position) == right.load(UInt64.self, at: position) else { return false }
             position += 8
         }
-        while position < left.count {
-            guard left[position] == right[position] else { return false }
-            position += 1
-        }
-        return true
+        return left.load(UInt64.self, at: last) == right.load(UInt64.self, at: last)
     }
 }
 

@@ -46,7 +46,7 @@ package struct FrameAssembler: ~Copyable {
     private var partialCount = 0
     /// The received bytes of an incomplete length field.
     private var head: [UInt8] = []
-    /// The size of the incomplete frame, length field included.
+    /// The size of the incomplete frame, length field included. Above 0 exactly if `partial` is set, and cheaper to ask.
     private var frameCount = 0
 
     /// The size of the incomplete frame without the length field; 0 if there is none, or if its length is not known yet.
@@ -64,7 +64,7 @@ package struct FrameAssembler: ~Copyable {
     /// Where the connection should receive the next bytes: after those of the incomplete frame, or in a block for large frames; nil
     /// for any place.
     package func receiveTarget() -> ReceiveTarget? {
-        if let partial {
+        if frameCount > 0, let partial {
             let offset = partialStart + partialCount
             let limit = Swift.min(partial.capacity, partialStart + frameCount)
             return ReceiveTarget(partial, offset: offset, capacity: limit - offset)
@@ -154,9 +154,8 @@ package struct FrameAssembler: ~Copyable {
         if bytes.memory !== memory || bytes.offset != end { memory.copy(bytes[0..<count], to: end) }
         partialCount += count
         if partialCount == frameCount {
-            partial = nil
-            lastCount = frameCount
-            deliver(ByteSlice(memory, offset: partialStart + 4, count: frameCount - 4))
+            (partial, lastCount, frameCount) = (nil, partialCount, 0)
+            deliver(ByteSlice(memory, offset: partialStart + 4, count: lastCount - 4))
         } else if partialStart + partialCount == memory.capacity {
             _ = grow(memory, toHold: partialCount + 1)
         }
