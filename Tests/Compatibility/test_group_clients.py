@@ -172,9 +172,11 @@ class Group:
         self.written += RECORDS
 
     def expect(self, names):
-        """Everything is shared by these members, and everything that is written is read."""
         self.write()
+        self.settle(names)
 
+    def settle(self, names):
+        """Everything is shared by these members, and everything that is written is read."""
         def is_so():
             shares = [self.owned[name] for name in names]
             return (all(shares) and sum(map(len, shares)) == PARTITIONS and set().union(*shares) == set(range(PARTITIONS))
@@ -226,7 +228,10 @@ class Group:
                 self.kill(name)
                 self.start(name)
         self.expect("BCD")
-        for name in "BCD":
+        for index, name in enumerate("BCD"):
+            if self.library(name) == "kcat":
+                # If it ends during a rebalance, its librdkafka 2.0.2 sends the last commit after LeaveGroup, when it is no member.
+                self.settle("BCD"[index:])
             self.leave(name)
         assert self.committed() == [self.written // PARTITIONS] * PARTITIONS
 
