@@ -298,18 +298,21 @@ final class AmqpHost {
         publish(message, to: route.queues, then: finish)
     }
 
-    /// Publishes the dead letter of a message. Without an exchange or a queue for it, it is dropped.
-    func bury(_ message: Message, of queue: QueueDefinition, _ reason: DeadLetter.Reason, then: @escaping (Fate) -> Void) {
+    func countDeath(in queue: QueueDefinition, _ reason: DeadLetter.Reason) {
+        count([.expired: .expired, .length: .overflowed, .rejected: .rejected][reason] ?? .returnedTooOften)
+        queue.traffic(at: loop.now).deadLetterCount += 1
+    }
+
+    /// The dead letter of a message, and where it goes; nil if the queue has no exchange for it.
+    func deadLetter(of message: Message, in queue: QueueDefinition, _ reason: DeadLetter.Reason) -> (Message, Route)? {
         guard let exchange = queue.settings.deadLetterExchange,
             let (letter, properties) = DeadLetter(
                 former: message, queue: queue.name, reason: reason, exchange: exchange, key: queue.settings.deadLetterKey
             ).message(at: node.wallClock)
-        else { return then(.stored) }
-        count([.expired: .expired, .length: .overflowed, .rejected: .rejected][reason] ?? .returnedTooOften)
-        queue.traffic(at: loop.now).deadLetterCount += 1
+        else { return nil }
         var route = table.host(queue.declaration.host).route(from: exchange, letter.keys, properties, steps: &routingSteps)
         route.queues.removeAll { DeadLetter.wouldCircle(properties.headers ?? [:], to: $0.name) }
-        publish(letter, by: route, then: then)
+        return (letter, route)
     }
 }
 

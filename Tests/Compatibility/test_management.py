@@ -239,7 +239,8 @@ def test_topic_rights_operator_policies_and_the_type_of_a_virtual_host_count(amq
     api("PUT", "users/a.b", {"password": "a.b", "tags": ""})
     api("PUT", "permissions/shop/a.b", ALL)
     api("PUT", "topic-permissions/shop/a.b", {"exchange": "amq.topic", "write": "^{username}$", "read": "^public"})
-    api("PUT", "policies/shop/long", {"pattern": "", "definition": {"max-length": 3, "max-age": "1h"}})
+    api("PUT", "policies/shop/long", {"pattern": "", "definition": {"max-length": 3}})
+    api("PUT", "policies/shop/young", {"pattern": "", "definition": {"max-age": "1h"}, "priority": 1})
     api("PUT", "operator-policies/shop/short", {"pattern": "^q", "definition": {"max-length": 2}})
     connection = login(amqp, "a.b", host="shop")
     channel = connection.channel()
@@ -262,7 +263,7 @@ def test_topic_rights_operator_policies_and_the_type_of_a_virtual_host_count(amq
     def keeps(milliseconds):
         return f"retention.ms={milliseconds} " in martlet(amqp, "topic", "describe", topic).stdout
     until(lambda: keeps(3_600_000))
-    api("DELETE", "policies/shop/long")
+    api("DELETE", "policies/shop/young")
     until(lambda: keeps(86_400_000))
 
 

@@ -12,11 +12,13 @@ extension AmqpChannel {
 
     func setPrefetch(size: UInt32, count: Int, isGlobal: Bool, _ method: ClientMethod) throws(AmqpError) {
         guard size == 0 else { throw AmqpError(.notImplemented, "prefetch_size!=0 (\(size))") }
-        if isGlobal { prefetch.all = count } else { prefetch.each = count }
+        let formerAll = prefetch.all
+        prefetch = isGlobal ? (prefetch.each, count) : (count, 0)
         respond(to: method)
-        guard isGlobal || client.terms.changesPrefetch else { return }
+        let changesOwn = !isGlobal && client.terms.changesPrefetch
+        guard prefetch.all != formerAll || changesOwn else { return }
         for consumer in consumers.values.sorted(by: { $0.terms.id < $1.terms.id }) {
-            if !isGlobal, count > 0 || !consumer.isOfStream { consumer.ownPrefetch = count }
+            if changesOwn, count > 0 || !consumer.isOfStream { consumer.ownPrefetch = count }
             consumer.applyPrefetch()
             consumer.handle.send(.limit(consumer: consumer.terms.id, prefetch: consumer.terms.prefetch))
         }
@@ -52,7 +54,7 @@ extension AmqpChannel {
     private func consumeReplies(_ subscription: Subscription, tag: Name, _ method: ClientMethod) throws(AmqpError) {
         guard !subscription.needsAcknowledgements else { throw AmqpError(.preconditionFailed, "reply consumer cannot acknowledge") }
         guard replies == nil else { throw AmqpError(.preconditionFailed, "reply consumer already set") }
-        let address = host.makeName("\(AmqpChannel.replyQueue).\(host.nodeId).")
+        let address = host.makeName("\(AmqpChannel.replyPrefix)\(host.nodeId).")
         (replies, virtualHost.replyChannels[address]) = ((tag, address), self)
         respond(to: method) { $0.write(name: tag) }
     }
@@ -142,7 +144,11 @@ extension AmqpChannel {
         }
         held[lastTag] = Delivery(tag: lastTag, id: entry.id, handle: handle, consumer: consumer, time: host.loop.now)
         if consumer != 0 { consumedCount += 1 }
-        if heldTimer == nil { watchHeld() }
+        guard let timer = heldTimer else { return watchHeld() }
+        if let own = handle.queue.settings.holdTimeMax, own < (timer.time - host.loop.now).wholeMilliseconds {
+            host.loop.cancel(timer.token)
+            watchHeld()
+        }
     }
 
     /// A reply is delivered at most once: a client that does not read loses it.
@@ -209,17 +215,23 @@ extension AmqpChannel {
 
     /// Closes the channel when it has held a message for too long, since that keeps all later ones on the disk.
     private func watchHeld() {
-        let limit = min(host.node.configuration.int("martlet.amqp.consumer.timeout.ms"), Message.millisecondsMax)
-        let deliveries = held.values + uncommittedAcknowledgements.flatMap(\.deliveries)
-        guard let oldest = deliveries.map(\.time).min() else { return heldTimer = nil }
-        let left = limit == 0 ? .seconds(86_400) : oldest + .milliseconds(limit) - host.loop.now
-        guard left <= .zero else { return heldTimer = host.after(left) { [self] in watchHeld() } }
+        let usual = host.node.configuration.int("martlet.amqp.consumer.timeout.ms")
+        let ends = (held.values + uncommittedAcknowledgements.flatMap(\.deliveries)).lazy.map { delivery in
+            let limit = min(delivery.handle.queue.settings.holdTimeMax ?? (usual == 0 ? .max : usual), Message.millisecondsMax)
+            return (time: delivery.time + .milliseconds(limit), limit: limit)
+        }
+        guard let (end, limit) = ends.min(by: { $0.time < $1.time }) else { return heldTimer = nil }
+        guard end <= host.loop.now else {
+            // A policy may shorten the time, and a later message may have the usual one.
+            let delay = min(end - host.loop.now, .milliseconds(usual == 0 ? 60_000 : min(usual, 60_000)))
+            return heldTimer = (host.after(delay) { [self] in watchHeld() }, host.loop.now + delay)
+        }
         client.fail(
             self,
             AmqpError(
                 .preconditionFailed,
                 "delivery acknowledgement on channel \(number) timed out. Timeout value used: \(limit) ms. Acknowledge sooner, or raise"
-                    + " martlet.amqp.consumer.timeout.ms"))
+                    + " martlet.amqp.consumer.timeout.ms or the consumer-timeout of the queue"))
     }
 
     // MARK: Acknowledgements

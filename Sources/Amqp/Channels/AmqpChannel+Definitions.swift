@@ -37,16 +37,16 @@ extension AmqpChannel {
         if made.isDelayed, let gap = host.node.featureGaps[.delaysAndIds], gap.isCertain {
             throw AmqpError(.preconditionFailed, "no delayed exchange can be declared until \(gap.end)")
         }
-        if let alternate = made.alternate {
-            try client.require(.read, .exchange(made.name))
-            try client.require(.write, .exchange(alternate))
-        }
         var change = DefinitionChange()
         if let known = virtualHost.exchanges[made.name], host.table.garbage[made.key] == nil {
             try virtualHost.requireEqual(declaration, known)
             return respond(to: method)
         }
         try virtualHost.requireFree(made.name, "exchange")
+        if let alternate = made.alternate {
+            try client.require(.read, .exchange(made.name))
+            try client.require(.write, .exchange(alternate))
+        }
         try host.requireRoom(made.weight)
         var table = declaration.table
         table["id"] = .text("\(host.makeId())")
@@ -83,7 +83,7 @@ extension AmqpChannel {
         return try virtualHost.queue(name, for: client)
     }
 
-    private func respond(to method: ClientMethod, declared name: Name, _ answer: Answer) {
+    func respond(to method: ClientMethod, declared name: Name, _ answer: Answer) {
         respond(to: method) {
             $0.write(name: name)
             $0.writeInteger(UInt32(clamping: answer.readyCount))
@@ -94,23 +94,17 @@ extension AmqpChannel {
     func declare(_ given: QueueDeclaration, _ method: ClientMethod) throws(AmqpError) {
         var declaration = given
         (declaration.name, declaration.host) = (given.name.withoutLineEnds, virtualHost.name)
-        guard !declaration.name.hasPrefix(AmqpChannel.replyQueue.description) else {
-            guard declaration.name == AmqpChannel.replyQueue || replyBroker(declaration.name) != nil else {
-                throw AmqpError(.notFound, "no \(Title.queue(declaration.name, in: virtualHost.name))")
-            }
+        guard declaration.name != AmqpChannel.replyQueue else {
             return respond(to: method, declared: declaration.name, Answer(consumerCount: 1))
         }
+        guard !declaration.name.hasPrefix(AmqpChannel.replyPrefix) else { return findRequester(at: declaration.name, method) }
         guard !declaration.isPassive else { return try count(virtualHost.queue(declaration.name, for: client), given, method) }
         let isNamed = !declaration.name.isEmpty
         declaration = virtualHost.withUsualType(declaration)
         host.count(.queueDeclared)
         if !isNamed { declaration.name = host.makeName("amq.gen-") }
         try client.require(.configure, .queue(declaration.name))
-        let settings = try QueueSettings(declaration, isNamed: isNamed)
-        if let exchange = settings.deadLetterExchange {
-            try client.require(.read, .queue(declaration.name))
-            try client.require(.write, .exchange(exchange))
-        }
+        let settings = try QueueSettings(declared: declaration, isNamed: isNamed)
         if isNamed, virtualHost.queues[declaration.name] == nil { try virtualHost.requireFree(declaration.name, "queue") }
         // An exclusive queue ends with its connection in any case.
         declaration.isDurable = declaration.isDurable && !declaration.isExclusive
@@ -141,6 +135,10 @@ extension AmqpChannel {
             host.count(.queueCreated)
             lastQueue = known.name
             return respond(to: method, declared: known.name, Answer())
+        }
+        if let exchange = settings.deadLetterExchange {
+            try client.require(.read, .queue(declaration.name))
+            try client.require(.write, .exchange(exchange))
         }
         try host.requireRoom(2048 + declaration.arguments.weight)
         try commit(creation(of: declaration, settings), method) { [self] () throws(AmqpError) in

@@ -59,6 +59,8 @@ struct Confirms {
 extension AmqpChannel {
     /// Who consumes it gets direct replies, and names it as reply-to.
     static let replyQueue: Name = "amq.rabbitmq.reply-to"
+    /// The address of a channel that waits for them begins so, and goes on with the id of its broker.
+    static let replyPrefix = "amq.rabbitmq.reply-to."
     static let noRoomForTransaction = AmqpError(
         .preconditionFailed, "the queues have no room for this transaction (martlet.amqp.queues.max.bytes)")
 
@@ -109,14 +111,16 @@ extension AmqpChannel {
                 .preconditionFailed, "message size \(size) is larger than configured max size \(CommandAssembler.bodyMax)")
         case .message(let given, let body):
             var properties = try checked(given)
-            var (keys, hidden) = ([publication.key], [Name]())
-            if given.headers != nil {
+            var (keys, hidden, source) = ([publication.key], [Name](), Message.Source.amqp)
+            if let headers = given.headers {
                 (keys, hidden) = try (keys + self.keys(in: "CC", of: given), self.keys(in: "BCC", of: given))
+                if headers["BCC"] != nil { properties.headers?["BCC"] = nil }
+                if headers["x-death"] != nil { source = .republished }
             }
             try client.require(.write, keys: keys + hidden, of: name)
-            if !hidden.isEmpty { properties.headers?["BCC"] = nil }
             return RoutedMessage(
-                message: Message(exchange: name, keys: keys, properties, body: body), isMandatory: publication.isMandatory,
+                message: Message(exchange: name, keys: keys, properties, body: body, from: source),
+                isMandatory: publication.isMandatory,
                 route: virtualHost.route(from: name, keys + hidden, given, steps: &host.routingSteps),
                 isAwaited: given[.replyTo] != nil || given[.correlationId] != nil)
         }
@@ -128,8 +132,10 @@ extension AmqpChannel {
             throw AmqpError(
                 .preconditionFailed, "user_id property set to '\(user)' but authenticated user was '\(client.terms.user)'")
         }
-        if let text = given[.expiration], Int(text.description) ?? -1 < 0 {
-            throw AmqpError(.preconditionFailed, "invalid expiration '\(text)': no_integer")
+        if let text = given[.expiration], case let time = Int(text.description), !(0...Message.millisecondsMax).contains(time ?? -1)
+        {
+            let term = time.map { "{\($0 < 0 ? "value_negative" : "value_too_large"),\($0)}" } ?? "no_integer"
+            throw AmqpError(.preconditionFailed, "invalid expiration '\(text)': \(term)")
         }
         guard given[.replyTo] == AmqpChannel.replyQueue else { return given }
         guard let replies else { throw AmqpError(.preconditionFailed, "fast reply consumer does not exist") }
@@ -143,24 +149,36 @@ extension AmqpChannel {
         guard case .array(let keys) = value, keys.count < VirtualHost.keysMax / 2 else {
             throw AmqpError(
                 .preconditionFailed,
-                "invalid message: the header \(header) must be an array of fewer than \(VirtualHost.keysMax / 2) keys")
+                "invalid message: {unacceptable_type_in_header,\"\(header)\",\(value.typeName)}; expected an array of fewer than \(VirtualHost.keysMax / 2) keys"
+            )
         }
         return keys.compactMap(\.name)
     }
 
     /// The broker whose channel may wait for direct replies at `address`.
-    func replyBroker(_ address: Name) -> NodeId? {
-        guard address.hasPrefix("amq.rabbitmq.reply-to.") else { return nil }
+    private func replyBroker(_ address: Name) -> NodeId? {
         guard virtualHost.replyChannels[address] == nil else { return host.nodeId }
         let node = address.description.split(separator: ".").dropFirst(3).first.flatMap { Int32($0) }.map { NodeId($0) }
         return node.flatMap { $0 != host.nodeId && host.mailroom.reaches($0) ? $0 : nil }
     }
 
+    /// Responds to the declare of a direct reply address if a channel waits there.
+    func findRequester(at address: Name, _ method: ClientMethod) {
+        let finish = waiting(method) { [self] (reports: [FieldTable]) throws(AmqpError) in
+            guard reports.contains(where: { $0["requester"]?.isTrue ?? false }) else {
+                throw AmqpError(.notFound, "no \(Title.queue(address, in: virtualHost.name))")
+            }
+            respond(to: method, declared: address, Answer(consumerCount: 1))
+        }
+        let question: FieldTable = ["requester": .table(["vhost": .text(virtualHost.name.bytes), "name": .text(address.bytes)])]
+        host.surveys.ask(question, of: replyBroker(address).map { [$0] } ?? [], then: finish)
+    }
+
     /// `then` gets the worst fate that the message has in its queues; the others keep it.
     private func enqueue(_ routed: RoutedMessage, mayWait: Bool = false, then: @escaping (Fate) -> Void) {
         let message = routed.message
-        if routed.route.isEmpty, message.exchange.isEmpty, let node = replyBroker(message.keys[0]) {
-            if host.mailroom.hasRoom(for: node) {
+        if routed.route.isEmpty, message.exchange.isEmpty, message.keys[0].hasPrefix(AmqpChannel.replyPrefix) {
+            if let node = replyBroker(message.keys[0]), host.mailroom.hasRoom(for: node) {
                 host.mailroom.send(.reply(host: virtualHost.name, address: message.keys[0], message), to: node)
             }
         } else if routed.route.isEmpty, !routed.isMandatory {

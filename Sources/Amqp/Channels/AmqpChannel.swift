@@ -49,7 +49,7 @@ final class AmqpChannel {
     /// Messages for its consumers beyond `prefetch.all`: each leader knows only of its own queue.
     var parked: ArraySlice<(entry: QueuedMessage, consumer: Consumer)> = []
     /// Looks for deliveries that are held too long.
-    var heldTimer: TimerToken?
+    var heldTimer: (token: TimerToken, time: Instant)?
     /// The queue that an empty name stands for.
     var lastQueue: Name?
     /// Changes of definitions that the present method has made.
@@ -205,6 +205,6 @@ final class AmqpChannel {
         forgetUncommitted()
         for consumer in consumers.values.sorted(by: { $0.terms.id < $1.terms.id }) { remove(consumer) }
         finish(takeHeld(upTo: lastTag), .requeued)
-        if let timer = heldTimer.take() { host.loop.cancel(timer) }
+        if let timer = heldTimer.take() { host.loop.cancel(timer.token) }
     }
 }

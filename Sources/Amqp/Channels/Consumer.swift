@@ -5,6 +5,7 @@ import Metadata
 
 final class Consumer {
     static let weight = 512
+    private static let streamArguments: [Name] = ["x-stream-offset", "x-stream-filter", "x-stream-match-unfiltered"]
 
     let tag: Name
     let channel: AmqpChannel
@@ -25,10 +26,16 @@ final class Consumer {
         (self.tag, self.channel, handle) = (tag, channel, channel.host.handle(of: queue))
         self.arguments = FieldTable(Array(arguments.summary.fields.prefix(4)))
         (needsAcknowledgements, ownPrefetch) = (subscription.needsAcknowledgements, channel.prefetch.each)
+        let given = QueueArguments(arguments, of: queue.declaration)
+        try given.refuse(kind == .stream ? ["x-priority"] : Consumer.streamArguments, for: kind)
         terms = ConsumerTerms(
-            id: channel.host.nextSerial(), client: channel.client.id, prefetch: 0, priority: arguments["x-priority"]?.number ?? 0,
+            id: channel.host.nextSerial(), client: channel.client.id, prefetch: 0,
+            priority: try given.number("x-priority", in: .min ... .max) ?? 0,
             isExclusive: subscription.isExclusive && kind == .classic)
         applyPrefetch()
+        guard kind != .stream || ownPrefetch > 0 else {
+            throw AmqpError(.preconditionFailed, "consumer prefetch count is not set for stream \(queue.title)")
+        }
         guard kind == .classic || channel.prefetch.all == 0 else {
             throw AmqpError(.notImplemented, "\(queue.title) does not support global qos")
         }
@@ -36,14 +43,8 @@ final class Consumer {
         guard needsAcknowledgements else {
             throw AmqpError(.notImplemented, "automatic acknowledgement not supported by stream \(queue.title)")
         }
-        guard ownPrefetch > 0 else {
-            throw AmqpError(.preconditionFailed, "consumer prefetch count is not set for stream \(queue.title)")
-        }
         guard let start = Consumer.start(arguments["x-stream-offset"], now: channel.host.node.wallClock) else {
-            throw AmqpError(
-                .preconditionFailed,
-                "invalid arg 'x-stream-offset' for \(queue.title): expected first, last, next, an offset, a timestamp, or a time such as 1h"
-            )
+            throw given.invalid("x-stream-offset", "expected first, last, next, an offset, a timestamp, or a time such as 1h")
         }
         terms.start = start
         if case .array(let values) = arguments["x-stream-filter"] {

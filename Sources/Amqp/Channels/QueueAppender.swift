@@ -110,8 +110,8 @@ final class QueueAppender {
         host.batches.take(weight, for: leader)
         var builder = RecordBatchBuilder(capacity: weight)
         if let producerId { (builder.producerId, builder.producerEpoch, builder.baseSequence) = (producerId, 0, sequence) }
-        let time = host.node.wallClock
-        for item in next.items { item.message.append(to: &builder, at: time) }
+        let (time, headers) = (host.node.wallClock, Message.headers(for: handle.queue))
+        for item in next.items { item.message.append(to: &builder, at: time, adding: headers) }
         guard let batch = try? builder.finish() else { preconditionFailure("a batch of messages is never too large") }
         handle.send(.append(number: next.number, batch, isRepeated: next.mayBeStored))
         (wasInDoubt, next.receiver, next.mayBeStored) = (next.mayBeStored, leader, true)

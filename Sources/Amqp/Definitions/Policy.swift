@@ -7,13 +7,25 @@ struct Policy {
 
     private static let keys: [Name] = [
         "message-ttl", "expires", "max-length", "max-length-bytes", "max-age", "overflow", "dead-letter-exchange",
-        "dead-letter-routing-key",
-        "delivery-limit", "alternate-exchange",
+        "dead-letter-routing-key", "dead-letter-strategy", "delivery-limit", "consumer-timeout", "alternate-exchange",
     ]
     /// These ask for what every queue has.
     private static let needlessKeys: [Name] = [
-        "dead-letter-strategy", "queue-leader-locator", "queue-master-locator", "queue-mode", "queue-version", "target-group-size",
+        "queue-leader-locator", "queue-master-locator", "queue-mode", "queue-version", "target-group-size",
         "max-in-memory-length", "max-in-memory-bytes", "stream-max-segment-size-bytes", "stream-filter-size-bytes",
+    ]
+    /// A policy with one of these passes over the queues of that kind, as does one with a key `ha-…` over all but classic ones.
+    private static let foreignKeys: [QueueSettings.Kind: Set<Name>] = [
+        .classic: [
+            "max-age", "stream-max-segment-size-bytes", "delivery-limit", "dead-letter-strategy", "max-in-memory-length",
+            "max-in-memory-bytes", "target-group-size",
+        ],
+        .quorum: ["max-age", "stream-max-segment-size-bytes", "queue-mode", "queue-master-locator"],
+        .stream: [
+            "expires", "message-ttl", "dead-letter-exchange", "dead-letter-routing-key", "dead-letter-strategy", "max-length",
+            "max-in-memory-length", "max-in-memory-bytes", "overflow", "queue-mode", "delivery-limit", "queue-master-locator",
+            "target-group-size",
+        ],
     ]
 
     private let pattern: JavaPattern
@@ -50,14 +62,18 @@ struct Policy {
         for field in fields {
             let (name, value) = (field.name, field.value)
             switch name {
-            case "message-ttl", "max-length", "max-length-bytes", "delivery-limit", "expires":
-                let least = name == "delivery-limit" ? -1 : name == "expires" ? 1 : 0
+            case "message-ttl", "max-length", "max-length-bytes", "delivery-limit", "expires", "consumer-timeout":
+                let least = name == "delivery-limit" ? -1 : name == "expires" || name == "consumer-timeout" ? 1 : 0
                 if value.number ?? -2 < least { return "\(name) must be a whole number of at least \(least)" }
             case "dead-letter-exchange", "dead-letter-routing-key", "alternate-exchange":
                 if value.name == nil { return "\(name) must be a text of at most 255 bytes" }
             case "overflow":
                 if value.string.flatMap(QueueSettings.Overflow.init) == nil {
                     return "overflow must be drop-head, reject-publish or reject-publish-dlx"
+                }
+            case "dead-letter-strategy":
+                if value != .text("at-most-once"), value != .text("at-least-once") {
+                    return "\(name) must be at-most-once or at-least-once"
                 }
             case "max-age": if value.name.flatMap(QueueSettings.age) == nil { return "max-age must be a time such as 7D or 12h" }
             default:
@@ -72,7 +88,13 @@ struct Policy {
     /// `kind` is nil for an exchange.
     func applies(to name: Name, _ kind: QueueSettings.Kind?) -> Bool {
         let own = kind.map { ["queues", $0 == .stream ? "streams" : "\($0)_queues"] } ?? ["exchanges"]
-        return (target == "all" || own.contains(target)) && pattern.matches(name)
+        return (target == "all" || own.contains(target)) && kind.map(fits) ?? true && pattern.matches(name)
+    }
+
+    private func fits(_ kind: QueueSettings.Kind) -> Bool {
+        !definition.fields.contains {
+            Policy.foreignKeys[kind]?.contains($0.name) ?? false || kind != .classic && $0.name.hasPrefix("ha-")
+        }
     }
 }
 

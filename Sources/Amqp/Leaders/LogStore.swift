@@ -90,15 +90,15 @@ final class LogStore: QueueStore {
 
     // MARK: Messages
 
-    func first(isOldest: Bool) -> Lookup {
+    func first() -> Lookup {
         guard let cursor else { return .none }
         for _ in 0..<LogStore.voidsPerTurn {
             guard var offset = cursor.firstReady else { return .none }
             if queue.settings.priorityMax > 0 {
-                guard isOldest || readPriorities(from: offset) else { return .later }
+                guard readPriorities(from: offset) else { return .later }
                 index.tidy { cursor.deliveryCount(ofReady: $0) != nil }
                 // Each message that overtakes others adds runs to the stored state.
-                if !isOldest, let highest = index.first, cursor.hasFewRuns { offset = highest }
+                if let highest = index.first, cursor.hasFewRuns { offset = highest }
             }
             switch log.message(at: offset) {
             case .later: return .later

@@ -51,7 +51,7 @@ final class MemoryStore: QueueStore {
         index.insert(mark.id, level: queue.settings.level(of: mark.priority))
     }
 
-    func first(isOldest: Bool) -> Lookup { (isOldest ? index.lowest : index.first).map(held) ?? .none }
+    func first() -> Lookup { index.first.map(held) ?? .none }
 
     func held(_ id: Int64) -> Lookup { messages[id].map { .found($0.entry) } ?? .none }
 

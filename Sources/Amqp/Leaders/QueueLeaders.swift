@@ -68,8 +68,10 @@ final class Guests {
 final class Taker {
     let guest: Guest
     var terms: ConsumerTerms
+    /// Since when this leader knows it.
+    let start: Timestamp
 
-    init(_ guest: Guest, _ terms: ConsumerTerms) { (self.guest, self.terms) = (guest, terms) }
+    init(_ guest: Guest, _ terms: ConsumerTerms, start: Timestamp) { (self.guest, self.terms, self.start) = (guest, terms, start) }
 
     var heldCount: Int { guest.heldCounts[terms.id] ?? 0 }
 }

@@ -30,8 +30,8 @@ protocol QueueStore: AnyObject {
     var end: Int64 { get }
 
     func append(_ batch: ByteSlice, then: @escaping (AppendVerdict) -> Void)
-    /// The ready message that leaves next; with `isOldest` whatever its priority.
-    func first(isOldest: Bool) -> Lookup
+    /// The ready message that leaves next.
+    func first() -> Lookup
     /// A message that is held.
     func held(_ id: Int64) -> Lookup
     /// Returns false if the message is not ready.
@@ -56,7 +56,6 @@ struct ReadyIndex {
     private var heaps: [(level: Int, ids: [Int64])] = []
 
     var first: Int64? { heaps.last?.ids[0] }
-    var lowest: Int64? { heaps.lazy.map { $0.ids[0] }.min() }
 
     mutating func insert(_ id: Int64, level: Int) {
         let index = heaps.firstIndex { $0.level >= level } ?? heaps.count

@@ -39,7 +39,7 @@ final class StreamLeader: QueueLeader {
         case .attach(let attachment):
             forget(guest.node)
             for terms in attachment.consumers {
-                if case .offset(let next) = terms.start { readers.append((Taker(guest, terms), next)) }
+                if case .offset(let next) = terms.start { readers.append((Taker(guest, terms, start: host.node.wallClock), next)) }
             }
         case .append(let number, let batch, _):
             log.append(batch) { [self] verdict in
@@ -53,7 +53,7 @@ final class StreamLeader: QueueLeader {
             find(terms.start, for: guest) { [self] start in
                 guard guest.isAttached else { return }
                 let hasRoom = readers.count < QueueLeaders.consumersMax
-                if hasRoom { readers.append((Taker(guest, terms), start)) }
+                if hasRoom { readers.append((Taker(guest, terms, start: host.node.wallClock), start)) }
                 guest.send(.answer(number: number, Answer(start: start, rejection: hasRoom ? nil : .tooManyConsumers)))
                 host.leaders.markDue(queue.id)
             }

@@ -7,21 +7,21 @@ import Metadata
 
 extension WorkQueue {
     /// Messages that leave the queue in one turn of the loop, and that wait for their dead letters.
-    private static let messagesPerTurn = 1000
-    /// The weight of the dead letters that are under way.
-    static let buryingMax = 1 << 20
+    static let messagesPerTurn = 1000
+    /// The time that a consumer is given for a message that has expired while it was stored.
+    private static let storingMilliseconds: Int64 = 1000
 
     /// Gives the consumers what they have room for, and keeps the rest within the limits.
     func dispatch() {
         for _ in 0..<WorkQueue.messagesPerTurn {
-            let index = holds.count < store.heldMax ? nextTaker() : nil
-            switch head(isAwaited: index != nil) {
+            let index = mayHoldMore ? nextTaker() : nil
+            switch head(awaitedBy: index.map { takers[$0] }) {
             case .later: return
             case .none: return offeredEnd = store.end
             case .found(let entry):
                 guard let index, store.mayDeliver() else {
                     offeredEnd = store.end
-                    guard !dropOldest() else { continue }
+                    guard !(isTooLong && drop(entry, .length)) else { continue }
                     return watchExpiry(of: entry)
                 }
                 let taker = takers[index]
@@ -34,9 +34,15 @@ extension WorkQueue {
         host.leaders.markDue(queue.id)
     }
 
-    private func nextTaker() -> Int? {
-        (settings.hasOneActiveConsumer ? takers.prefix(1) : takers[...]).firstIndex { host.leaders.hasRoom($0, in: queue.id) }
+    var mayHoldMore: Bool { holds.count + burialCount < store.heldMax }
+
+    /// The consumers that may get messages. The one active consumer of a quorum queue waits for the one that its priority has displaced.
+    var activeTakers: ArraySlice<Taker> {
+        guard settings.hasOneActiveConsumer else { return takers[...] }
+        return settings.kind == .quorum && takers.dropFirst().contains { $0.heldCount > 0 } ? [] : takers.prefix(1)
     }
+
+    private func nextTaker() -> Int? { activeTakers.firstIndex { host.leaders.hasRoom($0, in: queue.id) } }
 
     func hold(_ entry: QueuedMessage, by node: NodeId, _ taker: Taker?) -> Bool {
         let mark = entry.mark
@@ -51,23 +57,33 @@ extension WorkQueue {
     // MARK: Expiry and length
 
     private func expiry(of entry: QueuedMessage) -> Timestamp? {
-        let lifetime = min(settings.timeToLive ?? .max, entry.message.timeToLive ?? .max)
+        // The record of any other message says what the policy was when it came.
+        let ofPolicy = entry.message.source == .kafka ? settings.policyTimeToLive : nil
+        let lifetime = min(settings.timeToLive ?? .max, entry.message.timeToLive ?? .max, ofPolicy ?? .max)
         guard lifetime < .max, entry.arrival.milliseconds >= 0 else { return nil }
         return Timestamp(milliseconds: entry.arrival.milliseconds + min(Int64(lifetime), .max - entry.arrival.milliseconds))
     }
 
-    /// The first ready message that has not expired. `isAwaited`: a consumer has room for it.
-    func head(isAwaited: Bool = false) -> Lookup {
+    /// The first ready message that has not expired. `taker` has room for it.
+    func head(awaitedBy taker: Taker? = nil) -> Lookup {
         for _ in 0..<WorkQueue.messagesPerTurn {
-            let first = store.first(isOldest: false)
+            let first = store.first()
             guard case .found(let entry) = first, let expiry = expiry(of: entry), expiry <= host.node.wallClock else {
                 return first
             }
-            if isAwaited, expiry == entry.arrival, entry.id >= offeredEnd, !entry.isRedelivered { return first }
+            if let taker, entry.id >= offeredEnd, !entry.isRedelivered, expiry == entry.arrival || hasWaited(taker, for: entry) {
+                return first
+            }
             guard drop(entry, .expired) else { return .later }
         }
         host.leaders.markDue(queue.id)
         return .later
+    }
+
+    /// A message does not expire for a consumer that has waited while it was written and replicated.
+    private func hasWaited(_ taker: Taker, for entry: QueuedMessage) -> Bool {
+        taker.start <= entry.arrival
+            && host.node.wallClock.milliseconds - entry.arrival.milliseconds < WorkQueue.storingMilliseconds
     }
 
     private func watchExpiry(of entry: QueuedMessage) {
@@ -82,56 +98,17 @@ extension WorkQueue {
         expiryTimer = (token, time)
     }
 
-    /// Returns whether the queue was too long, and has given up a message.
-    private func dropOldest() -> Bool {
-        guard settings.overflow == .dropHead,
-            store.readyCount > settings.countMax || settings.bytesMax < .max && store.readyByteCount() ?? 0 > settings.bytesMax,
-            case .found(let oldest) = store.first(isOldest: true)
-        else { return false }
-        return drop(oldest, .length)
+    /// Whether the message that leaves next must make room, whatever its priority.
+    private var isTooLong: Bool {
+        settings.overflow == .dropHead
+            && (store.readyCount > settings.countMax || settings.bytesMax < .max && store.readyByteCount() ?? 0 > settings.bytesMax)
     }
 
     /// Gives up a ready message, unless too many wait for their dead letters.
     private func drop(_ entry: QueuedMessage, _ reason: DeadLetter.Reason) -> Bool {
-        guard burials.count < WorkQueue.messagesPerTurn, store.mayDeliver(), store.hold(entry.mark) else { return false }
+        guard burials.count < WorkQueue.messagesPerTurn, burialCount < store.heldMax, store.mayDeliver(), store.hold(entry.mark)
+        else { return false }
         giveUp([entry.id], reason)
         return true
-    }
-
-    // MARK: Dead letters
-
-    /// Gives up held messages. They are done when their dead letters are stored.
-    func giveUp(_ ids: [Int64], _ reason: DeadLetter.Reason) {
-        guard !ids.isEmpty else { return }
-        traffic.finished.add(ids.count, at: host.loop.now)
-        guard settings.deadLetterExchange == nil else { return burials += ids.map { ($0, reason) } }
-        store.finish(ids, reason)
-        storeSoon(0)
-    }
-
-    func bury() {
-        defer { burials.forgetRemoved() }
-        while buryingWeight < WorkQueue.buryingMax, let (id, reason) = burials.first {
-            switch store.held(id) {
-            case .later: return
-            case .none: finishBurial(id)
-            case .found(let entry):
-                let weight = entry.message.weight
-                buryingWeight += weight
-                host.bury(entry.message, of: queue, reason) { [self] fate in
-                    guard !isClosed else { return }
-                    buryingWeight -= weight
-                    if fate == .failed { after(.seconds(1)) { $0.burials.append((id, reason)) } } else { finishBurial(id) }
-                    host.leaders.markDue(queue.id)
-                }
-            }
-            burials.removeFirst()
-        }
-    }
-
-    private func finishBurial(_ id: Int64) {
-        store.finish([id], nil)
-        for guest in guests.all { guest.rejections[id] = nil }
-        storeSoon(0)
     }
 }

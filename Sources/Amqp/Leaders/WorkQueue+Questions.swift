@@ -3,6 +3,7 @@
 import Basics
 import Bytes
 import Environment
+import Metadata
 import Records
 
 extension WorkQueue {
@@ -46,11 +47,13 @@ extension WorkQueue {
             dispatch()
             guard store.mayDeliver() else { return false }
             var found: QueuedMessage?
-            switch holds.count < store.heldMax ? head() : .none {
+            switch mayHoldMore ? head() : .none {
             case .later: return false
             case .none: break
             case .found(let entry): found = hold(entry, by: guest.node, nil) ? entry : nil
             }
+            // What has expired behind it does not count.
+            if found != nil { _ = head() }
             markUsed()
             respond(Answer(readyCount: store.readyCount, entry: found))
         }
@@ -58,9 +61,10 @@ extension WorkQueue {
     }
 
     private func subscribe(_ terms: ConsumerTerms, of guest: Guest) -> Answer.Rejection? {
-        guard takers.first?.terms.isExclusive != true, !terms.isExclusive || takers.isEmpty else { return .exclusiveUse }
+        let isShared = !takers.isEmpty || settings.hasOneActiveConsumer
+        guard takers.first?.terms.isExclusive != true, !terms.isExclusive || !isShared else { return .exclusiveUse }
         guard takers.count < QueueLeaders.consumersMax else { return .tooManyConsumers }
-        add(Taker(guest, terms))
+        add(Taker(guest, terms, start: host.node.wallClock))
         return nil
     }
 
@@ -70,25 +74,33 @@ extension WorkQueue {
     private func admit(_ batch: ByteSlice, _ number: Int64, from guest: Guest) -> Bool {
         dispatch()
         guard let readyBytes = settings.bytesMax < .max ? store.readyByteCount() : 0 else { return false }
-        var (count, bytes) = (store.readyCount + appending.count, readyBytes + appending.bytes)
-        var (fitting, rejected) = ([Int](), [Record]())
-        // A consumer that waits gets a message, whatever the limits are.
-        let isAwaited = count == 0 && takers.contains { host.leaders.hasRoom($0, in: queue.id) }
+        // The messages that consumers wait for do not count, whatever the limits are: `count` is below 0 while there are such.
+        var count = store.readyCount + appending.count - awaitedCount + (settings.keepsDeadLetters ? burialCount : 0)
+        var bytes = count > 0 ? readyBytes + appending.bytes : 0
+        var (fitting, fittingBytes, rejected) = ([Int](), 0, [Record]())
         for (index, record) in records(of: batch).enumerated() {
             let size = record.value?.count ?? 0
-            guard isAwaited && index == 0 || count < settings.countMax && size <= settings.bytesMax - bytes else {
+            guard count < 0 || count < settings.countMax && size <= settings.bytesMax - bytes else {
                 rejected.append(record)
                 continue
             }
-            (count, bytes) = (count + 1, bytes + size)
+            (count, bytes, fittingBytes) = (count + 1, count < 0 ? 0 : bytes + size, fittingBytes + size)
             fitting.append(index)
         }
         guard rejected.isEmpty else {
             reject(rejected) { guest.send(.appended(number: number, .full(fitting: fitting))) }
             return true
         }
-        append(batch, number, weighing: (fitting.count, bytes - readyBytes - appending.bytes), isRepeated: false, from: guest)
+        append(batch, number, weighing: (fitting.count, fittingBytes), isRepeated: false, from: guest)
         return true
+    }
+
+    /// The further messages that the consumers take at once.
+    private var awaitedCount: Int {
+        guard store.readyCount == 0 else { return 0 }
+        let most = min(WorkQueue.messagesPerTurn, max(0, store.heldMax - holds.count - burialCount))
+        let rooms = activeTakers.lazy.filter { self.host.leaders.hasRoom($0, in: self.queue.id) }
+        return min(most, rooms.reduce(0) { $0 + ($1.terms.prefetch == 0 ? most : $1.terms.prefetch - $1.heldCount) })
     }
 
     /// While many dead letters are under way, `then` waits for these, so that publishers cannot outrun them.
@@ -98,7 +110,9 @@ extension WorkQueue {
         var remaining = records.count
         for message in records.map({ Message.of($0, in: queue.name) }) {
             buryingWeight += message.weight
-            host.bury(message, of: queue, .length) { [self] _ in
+            if settings.deadLetterExchange != nil { host.countDeath(in: queue, .length) }
+            let (letter, route) = host.deadLetter(of: message, in: queue, .length) ?? (message, Route(queues: []))
+            host.publish(letter, by: route) { [self] _ in
                 (remaining, buryingWeight) = (remaining - 1, buryingWeight - message.weight)
                 if remaining == 0, mustWait { then() }
                 host.leaders.markDue(queue.id)

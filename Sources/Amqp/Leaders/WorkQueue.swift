@@ -1,5 +1,5 @@
 // A classic or quorum queue at its leader: who holds which message, and what brokers say of them. `WorkQueue+Delivery` hands messages out and
-// keeps the limits; `WorkQueue+Questions` takes what may have to wait.
+// keeps the limits; `WorkQueue+Questions` takes what may have to wait; `WorkQueue+Burials` sends dead letters.
 //
 // Rules: a message is held by one broker at a time. A new leader hands nothing out before the brokers have said what their channels hold. A
 // disposition takes effect at once, and its broker repeats it to the next leader until it is stored.
@@ -9,6 +9,7 @@
 import Basics
 import Bytes
 import Environment
+import Metadata
 
 final class WorkQueue: QueueLeader {
     /// A broker that has not answered a roll call by then counts as dead.
@@ -45,14 +46,18 @@ final class WorkQueue: QueueLeader {
     /// The last batch of each broker in a temporary queue, which has no log to find repeated ones.
     var lastBatches: [NodeId: Int64] = [:]
     /// Held messages that wait for their dead letters, and the weight of the letters under way.
-    var burials: ArraySlice<(id: Int64, reason: DeadLetter.Reason)> = []
+    var burials: ArraySlice<Burial> = []
     var buryingWeight = 0
-    /// Messages from here on have not had their chance yet, which those with a time to live of 0 get once.
+    /// Those whose letters were not stored, until the next attempt.
+    var keptBurials: [Burial] = []
+    var willRepeatBurials = false
+    /// Messages from here on have not had their chance yet, which those with a very short time to live get once.
     var offeredEnd: Int64
     var expiryTimer: (token: TimerToken, time: Timestamp)?
     private var lastUse: Instant
     private var isWatchingUse = false
     private var hadConsumer = false
+    private var wasHeld = false
     private(set) var isClosed = false
 
     /// With an epoch the brokers are asked what they hold.
@@ -143,7 +148,7 @@ final class WorkQueue: QueueLeader {
         takers.removeAll { $0.guest.node == node }
         if takers.count < order.count { markUsed() }
         if let (guest, attachment) = new {
-            let added = attachment.consumers.map { Taker(guest, $0) }
+            let added = attachment.consumers.map { Taker(guest, $0, start: host.node.wallClock) }
             for (mark, consumer) in attachment.claims where former.removeValue(forKey: mark.id) != nil || store.hold(mark) {
                 holds[mark.id] = Hold(mark: mark, node: node, consumer: consumer)
             }
@@ -164,11 +169,14 @@ final class WorkQueue: QueueLeader {
         takeBack(former.values.map(\.mark).sorted { $0.id < $1.id }, wereSent: true)
     }
 
+    /// `isFirst`: before the others of its priority.
     func add(_ taker: Taker, isFirst: Bool = false) {
         hadConsumer = true
         let isByPriority = !settings.hasOneActiveConsumer || settings.kind == .quorum
-        let last = isByPriority ? takers.lastIndex { $0.terms.priority >= taker.terms.priority } : takers.indices.last
-        takers.insert(taker, at: isFirst ? 0 : last.map { $0 + 1 } ?? 0)
+        let last = takers.lastIndex { other in
+            isByPriority && other.terms.priority != taker.terms.priority ? other.terms.priority > taker.terms.priority : !isFirst
+        }
+        takers.insert(taker, at: last.map { $0 + 1 } ?? 0)
     }
 
     private func dispose(_ ids: [Int64], _ disposition: Disposition, by guest: Guest, _ consumer: Int64) {
@@ -242,6 +250,8 @@ final class WorkQueue: QueueLeader {
     /// nothing is answered, and those who have asked find it gone.
     private func endIfUnused() -> Bool {
         guard takers.isEmpty, !queue.isDoomed else { return queue.isDoomed }
+        // What a channel holds after a get is a use of a quorum queue.
+        if settings.kind == .quorum, exchange(&wasHeld, with: !holds.isEmpty) || wasHeld { markUsed() }
         let end = settings.unusedMax.map { lastUse + $0 } ?? .distantFuture
         let isWanted = requests.contains { if case .ask(_, .consume) = $0.call { true } else { false } }
         if queue.declaration.isAutoDelete && hadConsumer && !isWanted || end <= host.loop.now && requests.isEmpty {

@@ -49,6 +49,9 @@ extension AmqpHost {
             report["consumers"] = AmqpHost.list(all.sorted { $0.terms.id < $1.terms.id }, \.report)
         }
         if question["node"] != nil { report["node"] = .table(nodeReport) }
+        if let wanted = question["requester"]?.table {
+            report["requester"] = .bool(table.hosts[wanted["vhost"]?.name ?? ""]?.replyChannels[wanted["name"]?.name ?? ""] != nil)
+        }
         if let order = question["close"]?.table {
             let named = connections(like: order)
             for client in named { client.end(.failed(AmqpError(.connectionForced, order["reason"]?.string ?? ""))) }

@@ -205,7 +205,7 @@ final class Import {
         guard !declaration.isTemporary, !declaration.name.hasPrefix("amq.") else {
             return (step.action, step.note) = (.ignore, "it is temporary: its client declares it")
         }
-        let settings = try QueueSettings(declaration, isNamed: true)
+        let settings = try QueueSettings(declared: declaration, isNamed: true)
         if let known = home.queues[declaration.name] { try home.requireEqual(declaration, settings.kind, known) }
         (step.action, step.path) = (
             home.queues[declaration.name] == nil ? .create : .keep, ["queues", step.host, declaration.name]

@@ -5,6 +5,7 @@
 //     channels    the same                      the channels of those connections
 //     consumers   true, or the id of a queue    all, or those of that queue
 //     node        true                          resources, listeners, and the sums of its clients
+//     requester   vhost and name                whether a channel waits for direct replies at that address
 //     close       name, user and reason         ends the connections with that name, and of that user
 //
 // Owner: the loop of the queues.

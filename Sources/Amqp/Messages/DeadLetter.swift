@@ -21,7 +21,8 @@ struct DeadLetter {
     func message(at time: Timestamp) -> (Message, Properties)? {
         guard var properties = try? Properties(former.properties) else { return nil }
         var headers = properties.headers ?? [:]
-        var deaths = DeadLetter.deaths(headers)
+        var deaths = former.source == .republished ? [] : DeadLetter.deaths(headers)
+        let isFirst = deaths.isEmpty
         var death: FieldTable = [
             "count": .long(0), "reason": .text(reason.rawValue), "queue": .text(queue.bytes),
             "time": .time(seconds: time.milliseconds / 1000), "exchange": .text(former.exchange.bytes),
@@ -35,11 +36,9 @@ struct DeadLetter {
         headers["x-death"] = .array(([death] + deaths).map { .table($0) })
         for (part, value) in [("queue", queue.bytes), ("reason", Array(reason.rawValue.utf8)), ("exchange", former.exchange.bytes)]
         {
-            let first = Name("x-first-death-\(part)".utf8)
-            if headers[first] == nil { headers[first] = .text(value) }
+            if isFirst { headers[Name("x-first-death-\(part)".utf8)] = .text(value) }
             headers[Name("x-last-death-\(part)".utf8)] = .text(value)
         }
-        if key != nil { headers["CC"] = nil }
         (properties.headers, properties[.expiration]) = (headers, nil)
         return (Message(exchange: exchange, keys: key.map { [$0] } ?? former.keys, properties, body: former.body), properties)
     }

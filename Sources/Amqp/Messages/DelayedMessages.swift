@@ -41,7 +41,7 @@ final class DelayedMessages {
         properties.headers?[Exchange.delayHeader] = .long(-wait.milliseconds)
         var writer = ByteWriter(capacity: 128)
         for name in [wait.exchange.declaration.host, wait.exchange.name] + wait.keys { writer.write(name: name) }
-        let later = Message(exchange: message.exchange, keys: message.keys, properties, body: message.body)
+        let later = Message(exchange: message.exchange, keys: message.keys, properties, body: message.body, from: message.source)
         // The clock has cut off a part of a millisecond.
         let due = Timestamp(milliseconds: host.node.wallClock.milliseconds + Int64(wait.milliseconds) + 1)
         let (id, isFirst) = (wait.exchange.id, waiting[wait.exchange.id] == nil)
@@ -145,7 +145,7 @@ final class DelayedMessages {
         for (queue, messages) in next {
             var builder = RecordBatchBuilder(capacity: messages.reduce(0) { $0 + $1.weight })
             (builder.producerId, builder.producerEpoch, builder.baseSequence) = (header.producerId, 0, header.baseSequence)
-            for message in messages { message.append(to: &builder, at: header.baseTimestamp) }
+            for message in messages { message.append(to: &builder, at: header.baseTimestamp, adding: Message.headers(for: queue)) }
             host.delays.release(builder.finishPlain(), to: DelayTarget(queue.id, partition: 0), knownAt: .zero) {
                 [self, host] reply in
                 (remaining, areDone) = (remaining - 1, areDone && reply == .done)

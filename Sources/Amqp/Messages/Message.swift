@@ -3,16 +3,28 @@
 //
 //     exchange (short string) | number of keys (1) | keys (short strings) | flags and properties, as in a content header
 //
-// A record without that header is from a client of Kafka. Its headers are texts of the message, which is persistent.
+// Two more headers are there only where they apply: `amqp-ttl` has the `message-ttl` that the policy of the queue had when the message came, as
+// a decimal number, and the empty `amqp-republished` says that a client has published the message with an `x-death`.
+//
+// A record without the header `amqp` is from a client of Kafka. Its headers are texts of the message, which is persistent.
 
 import Basics
 import Bytes
 import Records
 
 final class Message: Sendable {
+    enum Source {
+        case amqp
+        /// A client has published it with an `x-death`, which does not count when it dies again.
+        case republished
+        case kafka
+    }
+
     /// A time to live that a clock can count: ten years.
     static let millisecondsMax = 315_360_000_000
     private static let headerName = "amqp"
+    private static let lifetimeHeader = "amqp-ttl"
+    private static let republishedHeader = "amqp-republished"
     /// What the headers of a record from Kafka may weigh: they must fit into one frame. Further ones are left out.
     private static let foreignHeadersMax = 100_000
 
@@ -26,25 +38,27 @@ final class Message: Sendable {
     let priority: Int?
     /// Milliseconds after its arrival in a queue at which it expires.
     let timeToLive: Int?
+    let source: Source
     /// About what it takes in memory, and at least what it takes in a batch.
     let weight: Int
 
-    init(exchange: Name, keys: [Name], _ properties: Properties, body: ByteSlice, timeToLive: Int? = nil) {
+    init(
+        exchange: Name, keys: [Name], _ properties: Properties, body: ByteSlice, from source: Source = .amqp, timeToLive: Int? = nil
+    ) {
         (self.exchange, self.keys, self.properties, self.body) = (exchange, keys, properties.encoded, body)
-        priority = properties.priority
+        (priority, self.source) = (properties.priority, source)
         weight = keys.reduce(512 + self.properties.count + body.count) { $0 + 48 + 2 * $1.bytes.count }
-        self.timeToLive = (timeToLive ?? properties[.expiration].flatMap { Int($0.description) }).map {
-            min($0, Message.millisecondsMax)
-        }
+        let own = properties[.expiration].flatMap { Int($0.description) }
+        self.timeToLive = (timeToLive ?? own).map { min($0, own ?? .max, Message.millisecondsMax) }
     }
 
     /// Nil if `envelope` is none.
-    convenience init?(envelope: ByteSlice, body: ByteSlice) {
+    convenience init?(envelope: ByteSlice, body: ByteSlice, from source: Source = .amqp, timeToLive: Int? = nil) {
         var reader = FieldReader(envelope)
         guard let exchange = try? reader.name(), let count = try? reader.integer(UInt8.self), count > 0,
             let keys = try? (0..<count).map({ _ in try reader.name() }), let properties = try? Properties(reader.rest)
         else { return nil }
-        self.init(exchange: exchange, keys: keys, properties, body: body)
+        self.init(exchange: exchange, keys: keys, properties, body: body, from: source, timeToLive: timeToLive)
     }
 
     private static func envelope(of record: Record) -> ByteSlice? {
@@ -75,7 +89,14 @@ final class Message: Sendable {
     /// The message that a record of the queue `name` is.
     static func of(_ record: Record, in name: Name) -> Message {
         let body = record.value ?? .empty
-        if let own = envelope(of: record), let message = Message(envelope: own, body: body) { return message }
+        if let own = envelope(of: record) {
+            var (source, lifetime) = (Source.amqp, Int?.none)
+            if record.headerCount > 1 {
+                if record.header(republishedHeader) != nil { source = .republished }
+                lifetime = record.header(lifetimeHeader).flatMap { Int(Name($0).description) }
+            }
+            if let message = Message(envelope: own, body: body, from: source, timeToLive: lifetime) { return message }
+        }
         var (fields, weight) = ([FieldTable.Field](), 0)
         for header in record.headers {
             let added = 6 + header.key.utf8.count + (header.value?.count ?? 0)
@@ -86,7 +107,7 @@ final class Message: Sendable {
         var properties = Properties()
         (properties.headers, properties[.deliveryMode]) = (fields.isEmpty ? nil : FieldTable(fields), Name([2]))
         let lifetime = RecordTraits(record).expiry.map { Int($0.milliseconds - max(0, record.timestamp.milliseconds)) }
-        return Message(exchange: "", keys: [name], properties, body: body, timeToLive: lifetime)
+        return Message(exchange: "", keys: [name], properties, body: body, from: .kafka, timeToLive: lifetime)
     }
 
     /// All but the body.
@@ -99,8 +120,14 @@ final class Message: Sendable {
         return writer.finishSlice()
     }
 
-    func append(to builder: inout RecordBatchBuilder, at time: Timestamp, adding headers: [RecordHeader] = []) {
+    /// The headers that the record of each message gets that comes into `queue` now.
+    static func headers(for queue: QueueDefinition) -> [RecordHeader] {
+        queue.settings.policyTimeToLive.map { [RecordHeader(key: lifetimeHeader, value: ByteSlice(Array("\($0)".utf8)))] } ?? []
+    }
+
+    func append(to builder: inout RecordBatchBuilder, at time: Timestamp, adding more: [RecordHeader]) {
         let envelope = envelope
+        let headers = source == .republished ? more + [RecordHeader(key: Message.republishedHeader, value: ByteSlice.empty)] : more
         builder.append(
             timestamp: time, key: envelope.dropFirst(exchange.bytes.count + 3).prefix(keys[0].bytes.count), value: body,
             headers: [RecordHeader(key: Message.headerName, value: envelope)] + headers)

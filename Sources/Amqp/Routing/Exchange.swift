@@ -23,6 +23,13 @@ final class Exchange {
     enum Kind: String, CaseIterable {
         case direct, fanout, topic, headers
         case consistentHash = "x-consistent-hash"
+        /// Each message goes to one binding: by its key, or by chance. Every queue is as good as local to every broker.
+        case modulusHash = "x-modulus-hash"
+        case random = "x-random"
+        case localRandom = "x-local-random"
+
+        /// Whether a message goes to one of the bindings alone.
+        var chooses: Bool { self == .consistentHash || self == .modulusHash || self == .random || self == .localRandom }
     }
 
     /// The type of an exchange at which messages wait. An argument says how it routes them.
@@ -92,7 +99,8 @@ final class Exchange {
         case .direct, .fanout: nil
         case .topic: TopicPattern(binding.key).map { .topic($0) }
         case .headers: .headers(try HeaderFilter(binding.arguments))
-        case .consistentHash: .share(try HashShare(binding))
+        case .consistentHash: .share(try HashShare(weighing: binding))
+        case .modulusHash, .random, .localRandom: .share(HashShare(binding.destination, weight: 1))
         }
     }
 
@@ -119,15 +127,21 @@ final class Exchange {
 
     /// What a message is sent to one destination by.
     private func hashed(_ key: Name, _ properties: Properties) -> [UInt8] {
-        if let header = declaration.arguments["hash-header"]?.name { return Array((properties.headers?[header]?.shown ?? "").utf8) }
+        if let header = declaration.arguments["hash-header"]?.name {
+            switch properties.headers?[header]?.plain {
+            case .text(let bytes), .opaque(let bytes, _): return bytes
+            case let other: return Array((other?.shown ?? "").utf8)
+            }
+        }
         let known: [Name: Properties.Key] = ["message_id": .messageId, "correlation_id": .correlationId, "timestamp": .timestamp]
         return declaration.arguments["hash-property"]?.name.flatMap { known[$0] }.map { properties[$0]?.bytes ?? [] } ?? key.bytes
     }
 
-    /// The destinations of a message, in any order and perhaps several times.
-    func destinations(_ keys: [Name], _ properties: Properties) -> [Destination] {
-        guard kind != .consistentHash else {
-            let digest = lastingDigest(hashed(keys[0], properties))
+    /// The destinations of a message, in any order and perhaps several times. `chance` is another number for each message.
+    func destinations(_ keys: [Name], _ properties: Properties, chance: Int) -> [Destination] {
+        guard !kind.chooses else {
+            let isRandom = kind == .random || kind == .localRandom
+            let digest = lastingDigest(isRandom ? Array("\(chance)".utf8) : hashed(keys[0], properties))
             let ranks = compared.lazy.compactMap {
                 if case .share(let share) = $1 { ($0.destination, share.rank(digest)) } else { nil }
             }
@@ -138,7 +152,7 @@ final class Exchange {
         let words = keys.map(TopicPattern.words)
         let fields =
             kind == .headers
-            ? Dictionary((properties.headers?.fields ?? []).map { ($0.name, $0.value) }) { first, _ in first } : [:]
+            ? Dictionary((properties.headers?.fields ?? []).map { ($0.name, $0.value.plain) }) { first, _ in first } : [:]
         for (binding, filter) in compared {
             let matches =
                 switch filter {

@@ -56,30 +56,37 @@ struct HeaderFilter {
         }
         needsAll = mode.hasPrefix("all")
         wanted = arguments.fields.filter { $0.name != "x-match" && (mode.hasSuffix("-with-x") || !$0.name.hasPrefix("x-")) }
+            .map { FieldTable.Field(name: $0.name, value: $0.value.plain) }
     }
 
+    /// `headers` has plain values.
     func matches(_ headers: [Name: FieldValue]) -> Bool {
         func has(_ field: FieldTable.Field) -> Bool {
-            headers[field.name].map { field.value == .void || field.value.isEquivalent(to: $0) } ?? false
+            headers[field.name].map { field.value == .void || field.value == $0 } ?? false
         }
         return needsAll ? wanted.allSatisfy(has) : wanted.contains(where: has)
     }
 }
 
-/// The share that a binding has of the messages of an exchange by hash. Its key is its weight. A message goes to the binding of the lowest rank,
+/// The share that a binding has of the messages of an exchange by hash. A message goes to the binding of the lowest rank,
 /// so that one more binding takes messages from the others, and moves none between them.
 struct HashShare {
     private let weight: Double
     private let name: [UInt8]
 
-    init(_ binding: Binding) throws(AmqpError) {
+    /// The key of the binding is its weight.
+    init(weighing binding: Binding) throws(AmqpError) {
         guard let weight = Int(binding.key.description) else {
             throw AmqpError(.preconditionFailed, "The binding key must be an integer: <<\"\(binding.key)\">>")
         }
         guard weight > 0 else { throw AmqpError(.preconditionFailed, "The binding key must be greater than 0") }
+        self.init(binding.destination, weight: weight)
+    }
+
+    init(_ destination: Destination, weight: Int) {
         self.weight = Double(weight)
         name =
-            switch binding.destination {
+            switch destination {
             case .queue(let name): name.bytes
             case .exchange(let name): [0] + name.bytes
             }

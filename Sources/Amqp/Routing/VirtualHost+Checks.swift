@@ -39,7 +39,9 @@ extension VirtualHost {
         try requireEqual("durable", declaration.isDurable, known.isDurable, resource)
         try requireEqual("auto_delete", declaration.isAutoDelete, known.isAutoDelete, resource)
         try requireEqual("x-queue-type", kind, queue.declared.kind, resource)
-        for name in kind.arguments { try requireEquivalent(name, declaration.arguments, known.arguments, resource) }
+        for name in kind.arguments + kind.idleArguments {
+            try requireEquivalent(name, declaration.arguments, known.arguments, resource)
+        }
     }
 
     func requireFree(_ name: Name, _ kind: String) throws(AmqpError) {
@@ -65,7 +67,8 @@ extension VirtualHost {
         switch (received[name], current[name]) {
         case (nil, nil): return
         case (let received?, let current?) where received.isEquivalent(to: current): return
-        case (let received?, let current?) where received.typeName == current.typeName:
+        case (let received?, let current?)
+        where received.typeName == current.typeName || received.number != nil && current.number != nil:
             throw inequivalent(name, "'\(received.shown)'", "'\(current.shown)'", resource)
         case (let received, let current): throw inequivalent(name, described(received), described(current), resource)
         }

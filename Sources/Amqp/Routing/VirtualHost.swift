@@ -18,6 +18,11 @@ struct Route {
     var waits: [Wait] = []
 
     var isEmpty: Bool { queues.isEmpty && waits.isEmpty }
+
+    /// A route to each of its queues and delayed exchanges alone, with the id of that.
+    var parts: [(id: Uuid, route: Route)] {
+        waits.map { ($0.exchange.id, Route(queues: [], waits: [$0])) } + queues.map { ($0.id, Route(queues: [$0])) }
+    }
 }
 
 final class VirtualHost {
@@ -110,7 +115,8 @@ final class VirtualHost {
 
     func applyPolicy(to exchange: Exchange) {
         let key: Name = "alternate-exchange"
-        exchange.alternate = (exchange.declaration.arguments[key] ?? policy(for: exchange.name, nil)?.definition[key])?.name
+        let name = (exchange.declaration.arguments[key] ?? policy(for: exchange.name, nil)?.definition[key])?.name
+        exchange.alternate = name == "" ? nil : name
     }
 
     // MARK: Routing
@@ -134,7 +140,7 @@ final class VirtualHost {
                     continue
                 }
                 steps += exchange.comparedSize * keys.count
-                let destinations = exchange.destinations(keys, properties)
+                let destinations = exchange.destinations(keys, properties, chance: steps)
                 open += destinations.isEmpty ? exchange.alternate.map { [.exchange($0)] } ?? [] : destinations
             }
         }

@@ -36,7 +36,7 @@ package enum FieldValue: Hashable, Sendable {
     static func text(_ text: String) -> FieldValue { .text(Array(text.utf8)) }
 
     static func time(seconds: Int64) -> FieldValue {
-        .opaque((0..<8).reversed().map { UInt8(truncatingIfNeeded: seconds >> ($0 * 8)) }, letter: UInt8(ascii: "T"))
+        .opaque(bytes(of: UInt64(bitPattern: seconds)), letter: UInt8(ascii: "T"))
     }
 
     var number: Int? { if case .integer(let number, _) = self { Int(number) } else { nil } }
@@ -48,6 +48,22 @@ package enum FieldValue: Hashable, Sendable {
 
     /// Numbers are equal whatever their widths.
     func isEquivalent(to other: FieldValue) -> Bool { self == other || (number != nil && number == other.number) }
+
+    /// The value as exchanges compare it: a time is a number, bytes are a text, and no number has a width.
+    var plain: FieldValue {
+        guard case .opaque(let bytes, let letter) = self else { return number.map(FieldValue.long) ?? self }
+        let bits = bytes.prefix(8).reduce(UInt64(0)) { $0 << 8 | UInt64($1) }
+        switch Unicode.Scalar(letter) {
+        case "x": return .text(bytes)
+        case "T": return .long(Int(truncatingIfNeeded: bits))
+        case "f":
+            let wide = Double(Float(bitPattern: UInt32(truncatingIfNeeded: bits))).bitPattern
+            return .opaque(FieldValue.bytes(of: wide), letter: UInt8(ascii: "d"))
+        default: return self
+        }
+    }
+
+    private static func bytes(of bits: UInt64) -> [UInt8] { (0..<8).reversed().map { UInt8(truncatingIfNeeded: bits >> ($0 * 8)) } }
 
     /// The type as RabbitMQ's messages call it.
     var typeName: String {

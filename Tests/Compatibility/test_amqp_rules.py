@@ -1,0 +1,123 @@
+"""Fine rules of AMQP queues, as RabbitMQ 4.2 has them: expiry by policies, dead letters, limits, consumers and arguments."""
+import re
+import struct
+
+import pytest
+from pika.exceptions import ChannelClosedByBroker
+
+from conftest import until
+from share_groups import martlet
+from test_amqp import amqp, channel, consume, count, declare, drain, make_amqp, method, opened, publish, pump  # noqa: F401
+
+# ruff: noqa: F811
+pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
+
+
+def quorum(channel, name, **arguments):
+    arguments = {f"x-{key}".replace("_", "-"): value for key, value in arguments.items()}
+    return channel.queue_declare(name, durable=True, arguments={"x-queue-type": "quorum"} | arguments).method.queue
+
+
+def reject(channel, queue):
+    channel.basic_reject(until(lambda: channel.basic_get(queue)[0]).delivery_tag, requeue=False)
+
+
+def test_the_time_to_live_of_a_policy_spares_the_messages_that_were_there(amqp, channel):
+    publish(channel, declare(channel, "q"), "old", "older")
+    count(channel, "q")
+    martlet(amqp, "amqp", "policy", "set", "p", "^q$", '{"message-ttl": 0, "max-length": 1}')
+    until(lambda: count(channel, "q") < 2)
+    assert drain(channel, "q") == ["older"]
+    publish(channel, "q", "new")
+    assert drain(channel, "q") == []
+
+
+def test_a_policy_passes_over_queues_that_lack_one_of_its_keys(amqp, channel):
+    for queue in [declare(channel, "classic"), quorum(channel, "quorum")]:
+        publish(channel, queue, *"ab")
+    martlet(amqp, "amqp", "policy", "set", "p", "", '{"delivery-limit": 3, "max-length": 1}')
+    until(lambda: count(channel, "quorum") == 1)
+    assert count(channel, "classic") == 2
+
+
+def test_the_deaths_that_a_client_publishes_do_not_count(channel):
+    declare(channel, "q", dead_letter_exchange="", dead_letter_routing_key=declare(channel, "dead"))
+    headers = {"CC": ["other"], "x-first-death-queue": "other", "x-death": [{"queue": "q", "reason": "rejected", "count": 7}]}
+    publish(channel, "q", "a", headers=headers)
+    reject(channel, "q")
+    got = until(lambda: channel.basic_get("dead")[1]).headers
+    assert (got["x-death"][0]["count"], got["x-first-death-queue"], got["CC"]) == (1, "q", ["other"])
+
+
+def test_a_dead_letter_that_must_arrive_waits_for_room_and_comes_once_to_each_queue(amqp, channel):
+    quorum(channel, "q", dead_letter_exchange="amq.fanout", dead_letter_strategy="at-least-once", overflow="reject-publish")
+    publish(channel, declare(channel, "full", max_length=1, overflow="reject-publish"), "first")
+    publish(channel, "q", "letter")
+    reject(channel, "q")
+    until(lambda: "dead letters of an at-least-once queue wait" in amqp.log.read_text())
+    for queue in ["full", declare(channel, "free")]:
+        channel.queue_bind(queue, "amq.fanout")
+    until(lambda: count(channel, "free") == 1)
+    assert channel.basic_get("full", auto_ack=True)[2] == b"first"
+    assert until(lambda: drain(channel, "full")) == ["letter"] == drain(channel, "free")
+
+
+@pytest.mark.parametrize("temporary", [False, True], ids=["log", "memory"])
+def test_a_full_queue_drops_the_message_that_would_leave_next(channel, temporary):
+    channel.confirm_delivery()
+    declare(channel, "q", temporary, max_priority=5, max_length=2)
+    for priority in [1, 5, 3]:
+        publish(channel, "q", str(priority), priority=priority)
+    assert drain(channel, "q") == ["3", "1"]
+
+
+def test_a_burst_that_a_consumer_has_room_for_is_not_rejected(amqp, channel):
+    got = consume(channel, declare(channel, "q", max_length=1, overflow="reject-publish"))
+    empty = method(1, 60, 40, b"\0\0\0\x01q\0") + struct.pack(">BHIHHQH", 2, 1, 14, 60, 0, 0, 0) + b"\xce"
+    with opened(amqp) as link:
+        link.sendall(empty * 50)
+        assert pump(channel.connection, lambda: len(got) == 50)
+
+
+def test_a_consumer_of_higher_priority_waits_until_the_active_one_holds_nothing(amqp, channel):
+    first = consume(channel, quorum(channel, "q", single_active_consumer=True))
+    publish(channel, "q", "a")
+    pump(channel.connection, lambda: first)
+    second = consume(channel.connection.channel(), "q", arguments={"x-priority": 5})
+    publish(channel, "q", "b")
+    assert count(channel, "q") == 1
+    channel.basic_ack(1)
+    assert pump(channel.connection, lambda: second)[0][1] == "b"
+
+
+def test_a_queue_has_its_own_time_for_acknowledgements(channel):
+    for queue in [declare(channel, "usual"), declare(channel, "hasty", consumer_timeout=200)]:
+        publish(channel, queue, "job")
+        assert channel.basic_get(queue)[2] == b"job"
+    with pytest.raises(ChannelClosedByBroker, match="Timeout value used: 200 ms"):
+        until(lambda: channel.basic_qos())
+
+
+@pytest.mark.parametrize("kind", ["x-random", "x-local-random", "x-modulus-hash"])
+def test_an_exchange_that_chooses_gives_each_message_to_one_queue(channel, kind):
+    channel.exchange_declare("x", kind)
+    for queue in "ab":
+        channel.queue_bind(declare(channel, queue, temporary=True), "x", "")
+    for number in range(100):
+        channel.basic_publish("x", str(number), "")
+    assert count(channel, "a") + count(channel, "b") == 100 and 20 < count(channel, "a") < 80
+
+
+def test_wrong_arguments_are_refused(channel):
+    declare(channel, "one", single_active_consumer=True)
+    for act, text in [
+        (lambda c: declare(c, "q", single_active_consumer="true"), "{unacceptable_type,longstr}; expected true or false"),
+        (lambda c: declare(c, "q", max_length=-1), "{value_negative,-1}; expected at least 0"),
+        (lambda c: quorum(c, "q", dead_letter_strategy="twice"), "invalid_dlx_strategy"),
+        (lambda c: quorum(c, "q", queue_mode="lazy"), "of queue type rabbit_quorum_queue"),
+        (lambda c: consume(c, "one", arguments={"x-priority": "1"}), "expected integer, got longstr"),
+        (lambda c: consume(c, "one", arguments={"x-stream-offset": "first"}), "of queue type rabbit_classic_queue"),
+        (lambda c: consume(c, "one", exclusive=True), "in exclusive use"),
+    ]:
+        with pytest.raises(ChannelClosedByBroker, match=re.escape(text)):
+            act(channel.connection.channel())
