@@ -2,6 +2,7 @@
 import re
 import struct
 
+import pika
 import pytest
 from pika.exceptions import ChannelClosedByBroker
 
@@ -121,3 +122,23 @@ def test_wrong_arguments_are_refused(channel):
     ]:
         with pytest.raises(ChannelClosedByBroker, match=re.escape(text)):
             act(channel.connection.channel())
+
+
+def test_an_exchange_by_hash_tells_headers_of_bytes_apart(channel):
+    channel.exchange_declare("x", "x-consistent-hash", arguments={"hash-header": "h"})
+    for queue in "ab":
+        channel.queue_bind(declare(channel, queue, temporary=True), "x", "1")
+    for number in range(100):
+        channel.basic_publish("x", "", "", pika.BasicProperties(headers={"h": bytes([255, number])}))
+    assert 20 < count(channel, "a") < 80
+
+
+def test_a_reply_address_is_found_as_long_as_its_channel_waits(channel):
+    requester = channel.connection.channel()
+    consume(requester, "amq.rabbitmq.reply-to", auto_ack=True)
+    publish(requester, declare(channel, "calls"), "question", reply_to="amq.rabbitmq.reply-to")
+    address = until(lambda: channel.basic_get("calls", auto_ack=True)[1]).reply_to
+    assert channel.queue_declare(address, passive=True).method.consumer_count == 1
+    requester.close()
+    with pytest.raises(ChannelClosedByBroker, match="NOT_FOUND"):
+        count(channel, address)

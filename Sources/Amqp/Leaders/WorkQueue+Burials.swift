@@ -15,7 +15,7 @@ struct Burial {
 extension WorkQueue {
     /// The weight of the dead letters that are under way.
     static let buryingMax = 1 << 20
-    /// Dead letters that are not stored are sent again after the first time, and the second for each of them.
+    /// The pause before dead letters that are not stored are sent again. It grows with their number.
     private static let repeatDelay = (least: Duration.seconds(1), forEach: Duration.milliseconds(2))
 
     var burialCount: Int { burials.count + keptBurials.count }

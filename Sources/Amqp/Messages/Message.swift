@@ -49,7 +49,8 @@ final class Message: Sendable {
         (priority, self.source) = (properties.priority, source)
         weight = keys.reduce(512 + self.properties.count + body.count) { $0 + 48 + 2 * $1.bytes.count }
         let own = properties[.expiration].flatMap { Int($0.description) }
-        self.timeToLive = (timeToLive ?? own).map { min($0, own ?? .max, Message.millisecondsMax) }
+        // A producer of Kafka can write any number.
+        self.timeToLive = (timeToLive ?? own).map { max(0, min($0, own ?? .max, Message.millisecondsMax)) }
     }
 
     /// Nil if `envelope` is none.
