@@ -1,5 +1,6 @@
 // The charts of the console show a few of the metrics.
 
+import AdminClient
 import Basics
 import Client
 import Console

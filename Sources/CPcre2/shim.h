@@ -1,3 +1,7 @@
 // The header of the library, nothing else.
+#if !__has_include(<pcre2.h>)
+#error "pcre2.h is missing: install the Debian package libpcre2-dev, or run `make install-libraries`"
+#endif
+
 #define PCRE2_CODE_UNIT_WIDTH 8
 #include <pcre2.h>

@@ -1,5 +1,9 @@
 #include "CRe2.h"
 
+#if !__has_include(<re2/re2.h>)
+#error "re2/re2.h is missing: install the Debian package libre2-dev, or run `make install-libraries`"
+#endif
+
 #include <new>
 #include <re2/re2.h>
 

@@ -1,2 +1,6 @@
 // The header of the library, nothing else.
+#if !__has_include(<zlib.h>)
+#error "zlib.h is missing: install the Debian package zlib1g-dev, or run `make install-libraries`"
+#endif
+
 #include <zlib.h>

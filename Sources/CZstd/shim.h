@@ -1,2 +1,6 @@
 // The header of the library, nothing else.
+#if !__has_include(<zstd.h>)
+#error "zstd.h is missing: install the Debian package libzstd-dev, or run `make install-libraries`"
+#endif
+
 #include <zstd.h>

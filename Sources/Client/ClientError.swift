@@ -79,14 +79,14 @@ package enum ClientError: Error, Hashable, Sendable, CustomStringConvertible {
     static func timedOut(_ key: ApiKey, last: AttemptError?) -> ClientError { .timedOut(last == nil ? "\(key)" : "", last: last) }
 
     /// Makes an error with the broker's message, or with the general text of the code if there is no message.
-    static func refused(_ code: ErrorCode, _ what: String, _ message: String?) -> ClientError {
+    package static func refused(_ code: ErrorCode, _ what: String, _ message: String?) -> ClientError {
         .refused(code, "\(what): \(message.flatMap { $0.isEmpty ? nil : $0 } ?? code.message)")
     }
 }
 
 extension ErrorCode {
     /// Throws unless the code is no error. `what` names the subject of the request, and `message` is that of the broker.
-    func check(_ what: String, _ message: String? = nil) throws(ClientError) {
+    package func check(_ what: String, _ message: String? = nil) throws(ClientError) {
         if isError { throw .refused(self, what, message) }
     }
 }

@@ -17,7 +17,7 @@ package struct BrokerInfo: Hashable, Sendable {
     }
 
     /// Makes the value from the fields of a response.
-    init(id: NodeId, host: String, port: Int32, rack: String?) {
+    package init(id: NodeId, host: String, port: Int32, rack: String?) {
         self.init(id: id, address: SocketAddress(host: host, port: UInt16(clamping: port)), rack: rack)
     }
 }

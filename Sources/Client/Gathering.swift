@@ -1,7 +1,7 @@
 // Runs an operation for several brokers or partitions at once, and joins the results in the order of their arrival.
 
 /// Calls `completion` when the operations for all `parts` have ended; at once if there are no parts.
-func gather<Part, Item>(
+package func gather<Part, Item>(
     _ parts: some Collection<Part>, completion: @escaping ([Item]) -> Void, _ operation: (Part, @escaping ([Item]) -> Void) -> Void
 ) {
     guard !parts.isEmpty else { return completion([]) }
@@ -16,7 +16,7 @@ func gather<Part, Item>(
 }
 
 /// Gathers the results of operations that must all succeed. When all have ended, `completion` gets their items or the first error.
-func gatherAll<Part, Item>(
+package func gatherAll<Part, Item>(
     _ parts: some Collection<Part>, completion: @escaping ResultHandler<[Item]>,
     _ operation: (Part, @escaping ResultHandler<[Item]>) -> Void
 ) {
@@ -28,8 +28,10 @@ func gatherAll<Part, Item>(
 }
 
 /// Returns a handler that sorts the items of a result for `completion`.
-func sorting<Item>(by key: @escaping (Item) -> some Comparable, _ completion: @escaping ResultHandler<[Item]>) -> ResultHandler<
-    [Item]
-> {
+package func sorting<Item>(by key: @escaping (Item) -> some Comparable, _ completion: @escaping ResultHandler<[Item]>)
+    -> ResultHandler<
+        [Item]
+    >
+{
     { result in completion(result.map { items in items.sorted { key($0) < key($1) } }) }
 }

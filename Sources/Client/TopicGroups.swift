@@ -1,14 +1,14 @@
 // Groups partitions by their topics, as most requests have them.
 
-import Basics
+package import Basics
 
 /// The partition numbers of each topic, sorted.
-func byTopic(_ partitions: [TopicPartition]) -> [(topic: String, numbers: [Int32])] {
+package func byTopic(_ partitions: [TopicPartition]) -> [(topic: String, numbers: [Int32])] {
     byTopic(partitions.sorted().map { ($0, ()) }).map { ($0.name, $0.items.map(\.number)) }
 }
 
 /// Returns the items of each topic with their partition numbers, in the order of `items`. Topics follow their first items.
-func byTopic<Item>(_ items: [(TopicPartition, Item)]) -> [(name: String, items: [(number: Int32, item: Item)])] {
+package func byTopic<Item>(_ items: [(TopicPartition, Item)]) -> [(name: String, items: [(number: Int32, item: Item)])] {
     var positions: [String: Int] = [:]
     var topics: [(name: String, items: [(number: Int32, item: Item)])] = []
     for (partition, item) in items {

@@ -1,9 +1,10 @@
 // `martlet cluster image`: prints the metadata image from a node's log directory.
 
-import Commands
 import Basics
 import Broker
 import ClusterImage
+import CommandKit
+import Commands
 import Metadata
 import Reactor
 

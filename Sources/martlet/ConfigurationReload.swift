@@ -1,5 +1,6 @@
 // At SIGHUP a running node reads its configuration file again, and logs what a restart would change.
 
+import CommandKit
 import Commands
 import Configuration
 import Environment

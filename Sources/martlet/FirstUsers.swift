@@ -3,6 +3,7 @@
 //     SCRAM-SHA-256=[name=admin,password=secret,iterations=8192]
 
 import Bytes
+import CommandKit
 import Commands
 import Security
 import WireProtocol

@@ -1,8 +1,9 @@
 // `martlet protocol`: prints the page of the documentation about supported requests, from the dispatch table.
 
-import Commands
-import Broker
 import Administration
+import Broker
+import CommandKit
+import Commands
 
 enum ProtocolCommand {
     static let spec = CommandSpec(

@@ -1,8 +1,9 @@
 // `martlet storage`: makes cluster ids and formats log directories.
 
-import Commands
 import Basics
 import Broker
+import CommandKit
+import Commands
 import Configuration
 import Environment
 import Log

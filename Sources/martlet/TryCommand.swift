@@ -2,6 +2,7 @@
 
 import Basics
 import Bytes
+import CommandKit
 import Commands
 import Environment
 import Reactor

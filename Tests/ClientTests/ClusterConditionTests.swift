@@ -1,5 +1,6 @@
 // The one list of what is wrong with a cluster.
 
+import AdminClient
 import Basics
 import Client
 import Environment

@@ -1,5 +1,6 @@
 // The history of a group as people read it.
 
+import AdminClient
 import Basics
 import Client
 import Testing

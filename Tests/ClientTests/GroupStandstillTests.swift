@@ -1,5 +1,6 @@
 // Whether members fail again and again, or were stopped.
 
+import AdminClient
 import Basics
 import Client
 import Testing
@@ -22,10 +23,9 @@ import Testing
 
     @Test func `members that come and go without progress fail`() {
         let visits = ["a", "b", "c"].enumerated().flatMap { index, member in
-            [
-                (second: Int64(30 + index * 20), kind: "member-joined", member: member),
-                (second: Int64(41 + index * 20), kind: "member-fenced", member: member),
-            ]
+            let joined = Int64(30 + index * 20)
+            let fenced = joined + 11
+            return [(second: joined, kind: "member-joined", member: member), (second: fenced, kind: "member-fenced", member: member)]
         }
         #expect(causes(visits) == [.departures(3)])
     }

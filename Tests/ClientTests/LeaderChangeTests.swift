@@ -1,5 +1,6 @@
 // The promises of a client when leaders change, stall or fail.
 
+import AdminClient
 import Basics
 import Bytes
 import Channel

@@ -1,5 +1,6 @@
 // The labels of metrics: groups and topics may have any name.
 
+import AdminClient
 import Basics
 import Client
 import Testing

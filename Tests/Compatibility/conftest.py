@@ -14,14 +14,34 @@ import pytest
 signal.signal(signal.SIGINT, signal.default_int_handler)
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-BINARY = pathlib.Path(os.environ.get("MARTLET_BINARY", ROOT / ".build/release/martlet"))
+PRODUCTION_BINARY = ROOT / ".build/release/martlet"
+BINARY = pathlib.Path(os.environ.get("MARTLET_BINARY", PRODUCTION_BINARY)).absolute()
 FULL = os.environ.get("MARTLET_FULL") == "1"
+# Fixtures whose tools only `make test-release` installs.
+RELEASE_FIXTURES = {"browser", "prometheus"}
 
 
-# Each worker has ports of its own, below those of outgoing connections: nobody takes one between its choice and its use. Every
-# second one: nodes of `make cluster` have their controllers on the next. Any broker may take 15672 for its management API.
-WORKER = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0")[2:])
-PORTS = itertools.cycle(port for port in range(10_000 + WORKER % 4 * 5_000, 15_000 + WORKER % 4 * 5_000, 2) if port != 15672)
+def worker_ports(worker, workers):
+    """The ports of one pytest worker. No two workers share one, and all are below the ephemeral range, so no other process takes
+    a port between its selection and its use.
+
+    Odd ports stay free for the controllers of `martlet cluster try`. Any broker may open 15672 for its management API."""
+    return [port for port in range(10_000, 32_000, 2) if port != 15672][worker::workers]
+
+
+PORTS = itertools.cycle(worker_ports(
+    int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw")), int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", 1))))
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(items):
+    """Adds the implied markers before `-m` selects tests by them."""
+    for item in items:
+        needs_production_build = item.get_closest_marker("production_build") is not None
+        if needs_production_build or RELEASE_FIXTURES & set(item.fixturenames):
+            item.add_marker(pytest.mark.release)
+        if needs_production_build and BINARY.resolve() != PRODUCTION_BINARY.resolve():
+            item.add_marker(pytest.mark.skip(reason="needs the production build: run `make test-release`"))
 
 
 def until(condition, seconds=120, what="it did not come to that"):

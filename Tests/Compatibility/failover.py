@@ -11,11 +11,12 @@ from chaos_cluster import Cluster
 from conftest import BINARY, until
 
 
-def cluster(folder):
+def cluster(folder, settings=()):
     """Three nodes with the default timeouts, and a topic with one partition."""
     made = Cluster(folder, has_links=False)
     for node in made.nodes:
-        del node.settings["broker.session.timeout.ms"], node.settings["broker.heartbeat.interval.ms"]
+        del node.settings["broker.heartbeat.interval.ms"]
+        node.settings.update(settings)
     made.start()
     made.make("t", 1)
     made.settle()
@@ -57,7 +58,7 @@ class Probe:
 def leader(cluster):
     """The node that leads; the one that is asked may not know of the topic yet."""
     admin = AdminClient({"bootstrap.servers": cluster.servers})
-    found = until(lambda: admin.list_topics("t", timeout=10).topics["t"].partitions.get(0))
+    found = until(lambda: admin.list_topics("t", timeout=60).topics["t"].partitions.get(0))
     return cluster.nodes[found.leader - 1]
 
 
@@ -85,9 +86,11 @@ def pause(cluster, node, event):
     time.sleep(1)
     event(node)
     time.sleep(1)
-    while time.monotonic() - probe.last > 0.5:
-        time.sleep(0.05)
-    return probe.stop()
+    try:
+        until(lambda: time.monotonic() - probe.last <= 0.5, what="the partition accepts no writes")
+    finally:
+        longest = probe.stop()
+    return longest
 
 
 def replaced(cluster, node, name):

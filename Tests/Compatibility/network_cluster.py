@@ -6,7 +6,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 
 from conftest import BINARY, go_on, pause, takes_signals, until
 from network import Network, run
-from test_quorum import Node
+from test_quorum import SHORT_SESSION, Node
 
 COUNT = 3
 DISK = 2 << 30
@@ -16,7 +16,7 @@ class HostNode(Node):
     """A node at its own address, which is a host of the network."""
 
     def __init__(self, number, folder, cluster, network, voters, **settings):
-        super().__init__(number, folder, cluster, 9092, 9093, controller_quorum_voters=voters, **settings)
+        super().__init__(number, folder, cluster, 9092, 9093, controller_quorum_voters=voters, **SHORT_SESSION, **settings)
         self.host = network.address(number)
         self.address = f"{self.host}:9092"
         # A follower that is cut off leaves the in-sync set while the fault lasts.

@@ -9,6 +9,9 @@ SETTINGS = [
     "group.share.min.heartbeat.interval.ms=100", "group.share.heartbeat.interval.ms=200", "group.share.assignment.interval.ms=0",
     "group.share.min.record.lock.duration.ms=1000",
 ]
+# Locks and sessions that outlast any test: a record that reaches another worker was released, and did not time out.
+NO_TIMEOUTS = [
+    f"group.share.{bound}{name}.ms=3600000" for bound in ("", "max.") for name in ("record.lock.duration", "session.timeout")]
 
 
 def martlet(broker, *words, check=True, input=None):

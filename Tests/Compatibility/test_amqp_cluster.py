@@ -16,6 +16,7 @@ from pika.exceptions import AMQPError, ChannelClosedByBroker
 from chaos_cluster import Cluster
 from conftest import FULL, free_port, go_on, pause, until
 from management import Api
+from test_quorum import SHORT_SESSION
 
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 
@@ -484,10 +485,13 @@ class Storm:
         return {rule: (len(bodies), bodies[:10]) for rule, bodies in found.items() if bodies}
 
 
+@pytest.mark.release
 def test_a_storm_loses_nothing_and_repeats_nothing_in_secret(tmp_path):
     seed = int(os.environ.get("MARTLET_SEED", random.randrange(1 << 32)))
     print(f"MARTLET_SEED={seed}")
     chance, cluster, storm = random.Random(seed), AmqpCluster(tmp_path, has_links=True), None
+    for node in cluster.nodes:
+        node.settings |= SHORT_SESSION
     troubles = {
         "kill": (kill, lambda node: node.start()), "stop": (stop, lambda node: node.start()), "cut": (cluster.cut, cluster.mend),
         "pause": (lambda node: pause(node.process), lambda node: go_on(node.process))}

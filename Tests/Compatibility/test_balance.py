@@ -56,7 +56,7 @@ def test_five_nodes_are_evened_out_after_one_is_added_and_one_is_lost(make_node)
     common = {
         "controller_quorum_voters": ",".join(f"{n}@127.0.0.1:{port}" for n, port in enumerate(ports, 1)),
         "martlet_admin_listener": "http://127.0.0.1:0", "martlet_amqp_listeners": "", "martlet_balance_interval_ms": 500,
-        "martlet_balance_bytes_per_second": RATE, "martlet_balance_replace_after_ms": -1, "broker_session_timeout_ms": 9000}
+        "martlet_balance_bytes_per_second": RATE, "martlet_balance_replace_after_ms": -1}
     five = [make_node(port, martlet_balance_capacity_bytes=size * RECORDS * 1000, **common)
             for port, size in zip([*ports, None, None], [20, 36, 28, 24, 32])]
     four, new = five[:4], five[4]
@@ -122,7 +122,7 @@ def lose_node(five):
 def test_a_drained_broker_stays_drained_until_that_is_cancelled(make_node):
     port = free_port()
     common = {"controller_quorum_voters": f"1@127.0.0.1:{port}", "martlet_balance": "on", "martlet_balance_interval_ms": 200,
-              "martlet_balance_stay_ms": 0, "broker_session_timeout_ms": 9000}
+              "martlet_balance_stay_ms": 0}
     two = [make_node(port, **common), make_node(**common)]
     for node in two:
         node.start()

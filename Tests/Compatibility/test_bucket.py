@@ -127,6 +127,7 @@ def restart(node, how="stop"):
 
 
 @pytest.mark.parametrize("kind", PROGRAMS)
+@pytest.mark.release
 def test_records_go_to_a_real_store_and_come_back_after_kills_and_a_lost_folder(kind, make_tiered, tmp_path):
     if not RealStore.program(kind):
         pytest.skip(f"{kind} is not installed: make install gets it with micromamba")

@@ -631,6 +631,7 @@ def test_a_browser_keeps_the_style_sheet(shop):
     assert status == 304 and text == b"" and headers["Content-Length"] is None
 
 
+@pytest.mark.release
 def test_forms_work_by_plain_http_from_another_machine(make_broker):
     """There browsers do not say whether a request comes from the same site, only its origin."""
     broker = make_broker(SETTING, "advertised.listeners=PLAINTEXT://shop.test:9092")

@@ -13,6 +13,8 @@ from conftest import BINARY, ROOT, go_on, pause, until
 from counted_broker import CountedBroker
 from crc32c import crc32c
 
+pytestmark = pytest.mark.production_build
+
 # What one request may cost: instructions, system calls, bytes copied. Some 5 % above what it costs on a busy machine.
 BOUNDS = {
     "produce": (20_600, 5, 1_000), "fetch": (16_300, 6, 500), "heartbeat": (4_400, 2, 80),
@@ -183,7 +185,6 @@ def test_a_batch_a_fetch_and_a_heartbeat_cost_no_more_than_before(tmp_path, coun
         assert is_within(name, costs), f"{name} costs {costs}, and may cost {BOUNDS[name]}"
 
 
-@pytest.mark.skipif("MARTLET_BINARY" in os.environ, reason="another program has other functions")
 def test_the_functions_that_are_kept_together_exist():
     order = gzip.decompress((ROOT / "Tools/Package/link-order.gz").read_bytes()).decode()
     named = {line.removeprefix(".text.") for line in order.split()}

@@ -3,14 +3,12 @@ import subprocess
 
 import pytest
 
-from conftest import ROOT
-
-PROGRAMS = [ROOT / ".build" / place / "ProduceConsume" for place in ("release", "debug")]
+from conftest import BINARY
 
 
 def test_the_example_of_the_client_library_writes_and_reads(broker):
-    program = next((program for program in PROGRAMS if program.exists()), None)
-    if program is None:
+    program = BINARY.with_name("ProduceConsume")
+    if not program.exists():
         pytest.fail("swift build --product ProduceConsume makes what this test runs")
     done = subprocess.run([str(program), broker.address, "greetings"], capture_output=True, text=True, timeout=60)
     assert done.returncode == 0, done.stderr

@@ -3,20 +3,20 @@ import pytest
 
 from failover import away_from, cluster, committed, controller, coordinator, leader, pause, replaced
 
-# The session of a broker lasts 9 s.
-BOUND = 6
-
 
 @pytest.fixture
 def nodes(tmp_path):
-    made = cluster(tmp_path)
+    # No session expires during the test, so each step completes only if the cluster notices that the process has died.
+    made = cluster(tmp_path, {"broker.session.timeout.ms": 3_600_000})
     yield made
     made.end()
 
 
-def test_the_partitions_of_a_killed_leader_take_writes_again(nodes, capsys):
+def test_the_partitions_of_a_killed_leader_take_writes_again(nodes):
     away_from(nodes, controller(nodes))
-    took = {"leader": pause(nodes, leader(nodes), lambda node: node.kill())}
+    killed = leader(nodes)
+    pause(nodes, killed, lambda node: node.kill())
+    assert leader(nodes) is not killed
     for node in nodes.nodes:
         if not node.running():
             node.start()
@@ -24,10 +24,9 @@ def test_the_partitions_of_a_killed_leader_take_writes_again(nodes, capsys):
     committed(nodes, "g", 1)
     node = coordinator(nodes, "g")
     node.kill()
-    took["coordinator"] = committed(nodes, "g", 2)
+    committed(nodes, "g", 2)
     node.start()
     nodes.settle()
-    took["controller"] = replaced(nodes, controller(nodes), "made")
-    with capsys.disabled():
-        print(" ".join(f"{role}: {seconds:.2f} s" for role, seconds in took.items()))
-    assert max(took.values()) < BOUND, took
+    killed = controller(nodes)
+    replaced(nodes, killed, "made")
+    assert controller(nodes) is not killed

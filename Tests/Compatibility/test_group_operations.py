@@ -75,9 +75,9 @@ def test_a_silent_member_is_marked_and_then_put_out(cluster, tmp_path):
         until(lambda: owned(cluster) == [1])
         pause(process)
         try:
-            until(lambda: [m["stale"] for m in members(cluster, "g")] == [True], 20)
+            until(lambda: [m["stale"] for m in members(cluster, "g")] == [True])
             assert "(stale)" in martlet(cluster, "group", "members", "g").stdout
-            until(lambda: "member-fenced" in kinds(cluster), 20)
+            until(lambda: "member-fenced" in kinds(cluster))
         finally:
             go_on(process)
     fenced = [event for event in explained(cluster)["events"] if event["event"] == "member-fenced"]
@@ -112,7 +112,7 @@ def test_a_pause_ends_by_itself(cluster, tmp_path, protocol):
     with running(cluster, tmp_path / "out", protocol=protocol):
         until(lambda: owned(cluster) == [2])
         martlet(cluster, "group", "pause", "g", "--for", "10s")
-        until(lambda: owned(cluster) == [0], 10)
+        until(lambda: owned(cluster) == [0])
         until(lambda: owned(cluster) == [2])
     assert [kind for kind in kinds(cluster) if kind in ("paused", "resumed")] == ["paused", "resumed"]
 

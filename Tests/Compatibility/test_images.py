@@ -14,6 +14,8 @@ from conftest import FULL, ROOT, free_port, run_as_root, until
 from debian import PACKAGES, inside, package
 from test_tls import certificates, make_secured  # noqa: F401
 
+pytestmark = pytest.mark.production_build
+
 
 def image(name):
     """The archive of an image of the present package, which is made if it is missing."""

@@ -19,7 +19,7 @@ QUESTION = bytes.fromhex("0000000e00120000000000010004") + b"test"
 
 def is_served(broker, host):
     """Whether a connection to `host`, which comes from the same address, gets an answer; it is kept open."""
-    connection = socket.create_connection((host, broker.port), timeout=10)
+    connection = socket.create_connection((host, broker.port), timeout=60)
     try:
         connection.sendall(QUESTION)
         return connection, bool(connection.recv(10))
@@ -148,7 +148,7 @@ def test_a_topic_is_refused_if_any_of_its_brokers_lacks_files(nodes):  # noqa: F
     assert create("many", 300, 3) == refusal
     # Others have room.
     assert create("spread", 300, 2) is None
-    found = until(lambda: admin.list_topics(timeout=10).topics.get("spread"))
+    found = until(lambda: admin.list_topics(timeout=60).topics.get("spread"))
     assert 0 < sum(small.number in partition.replicas for partition in found.partitions.values()) <= 160
     resource.prlimit(small.process.pid, resource.RLIMIT_NOFILE, usual)
     until(lambda: create("many", 300, 3) is None)

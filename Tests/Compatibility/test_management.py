@@ -325,6 +325,7 @@ def test_any_request_gets_a_response(amqp, api):
         api("PUT", "queues/%2f/q", body, expect=400)
 
 
+@pytest.mark.release
 def test_the_metrics_have_the_names_of_both_and_keep_texts_as_texts(amqp):
     port = admin_port(amqp)
     assert b"rabbitmq_connections 0" in ask(port, "/metrics/rabbitmq")[2]

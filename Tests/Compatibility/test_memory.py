@@ -14,6 +14,8 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from conftest import free_port, until
 from memory_group import LimitedBroker, memory_group
 
+pytestmark = pytest.mark.production_build
+
 MIB = 1 << 20
 CONNECTIONS = 5000
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]

@@ -11,8 +11,7 @@ import pytest
 from conftest import BINARY
 from test_groups import NEW_PROTOCOL, PARTITIONS, PATIENCE, SETTINGS, Member, Shared, produce
 
-FAST = ["group.consumer.min.session.timeout.ms=2000", "group.consumer.session.timeout.ms=4000",
-        "group.consumer.assignment.interval.ms=0"]
+FAST = ["group.consumer.assignment.interval.ms=0"]
 
 
 @pytest.fixture

@@ -154,6 +154,7 @@ def test_a_node_that_is_gone_shows_in_the_metrics_of_the_others(three, prometheu
     until(lambda: prometheus('max(martlet_brokers{state="fenced"}) == 1'), 60)
 
 
+@pytest.mark.release
 def test_promtool_accepts_the_pages_the_alerts_and_the_names(three):
     use(three)
     for node in three:

@@ -216,6 +216,7 @@ def test_whom_people_elect_leads_at_once_though_it_lacks_records(three):
     assert sorted(consume(rest, "work", 200, 1)) == [*range(100), *range(200, 300)]
 
 
+@pytest.mark.release
 def test_no_fault_of_nodes_network_and_disk_costs_a_record():
     done = subprocess.run(
         [sys.executable, str(ROOT / "Tools/scripts/chaos"), str(CHAOS_SECONDS), "20261121"], capture_output=True, text=True,

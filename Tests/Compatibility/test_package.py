@@ -15,6 +15,8 @@ from debian import package, with_dependencies
 from test_service import ServiceManager
 from test_tour import WAITS, commands
 
+pytestmark = pytest.mark.production_build
+
 CONFIGURATION = "etc/martlet/server.properties"
 
 
@@ -30,7 +32,6 @@ def test_lintian_finds_no_error():
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-@pytest.mark.skipif("MARTLET_BINARY" in os.environ, reason="another program has other libraries")
 def test_the_program_for_other_systems_needs_only_glibc():
     """And none that is newer than `Docs/install.md` says."""
     needs = subprocess.run(["objdump", "-p", BINARY], capture_output=True, text=True, check=True).stdout

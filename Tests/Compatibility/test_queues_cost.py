@@ -2,11 +2,15 @@
 import itertools
 import struct
 
+import pytest
+
 from conftest import until
 from counted_broker import CountedBroker
 from share_groups import martlet
 from test_cost import Peer
 from wide_requests import variable
+
+pytestmark = pytest.mark.production_build
 
 ROUNDS = 50
 

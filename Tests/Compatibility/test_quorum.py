@@ -9,6 +9,10 @@ from confluent_kafka.admin import AdminClient, NewTopic
 
 from conftest import BINARY, free_port, go_on, pause, takes_signals, until
 
+# For chaos tests, whose stalls and network partitions must outlast a broker session. They tolerate fencing at any moment.
+# Other tests keep the default session, so that a busy machine does not fence their brokers.
+SHORT_SESSION = {"broker.session.timeout.ms": 3000}
+
 
 class Node:
     """A node of a cluster. With a port for controllers it is one, too."""
@@ -25,7 +29,7 @@ class Node:
             "process.roles": "broker,controller" if controller else "broker", "node.id": number, "cluster.id": cluster,
             "listeners": listeners, "controller.listener.names": "CONTROLLER",
             "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT",
-            "log.dirs": self.folder, "broker.session.timeout.ms": 3000, "broker.heartbeat.interval.ms": 500,
+            "log.dirs": self.folder, "broker.heartbeat.interval.ms": 500,
             # Snapshots often enough for a short test.
             "metadata.log.max.record.bytes.between.snapshots": 4000, "metadata.max.retention.ms": 1000,
             "internal.metadata.log.segment.bytes": 6000,
@@ -97,13 +101,13 @@ def live(address):
 
 
 def topics(node):
-    return set(AdminClient({"bootstrap.servers": node.address}).list_topics(timeout=10).topics)
+    return set(AdminClient({"bootstrap.servers": node.address}).list_topics(timeout=60).topics)
 
 
 def create(node, topic):
     """Asks one broker alone for a topic, as a client that knows no other would."""
     admin = AdminClient({"bootstrap.servers": node.address})
-    admin.create_topics([NewTopic(topic, 1, 1)], request_timeout=20)[topic].result(timeout=30)
+    admin.create_topics([NewTopic(topic, 1, 1)], request_timeout=60)[topic].result(timeout=90)
 
 
 def test_three_nodes_elect_another_controller(nodes):

@@ -45,7 +45,7 @@ def test_a_service_manager_hears_of_start_reload_and_stop(manager, tmp_path):
     try:
         before = manager.until("READY=1")
         assert "EXTEND_TIMEOUT_USEC=60000000" in before, "a long recovery needs more time than the service manager gives"
-        socket.create_connection(("127.0.0.1", broker.port), timeout=5).close()
+        socket.create_connection(("127.0.0.1", broker.port), timeout=60).close()
 
         file.write_text("num.partitions=5\n")
         broker.process.send_signal(signal.SIGHUP)

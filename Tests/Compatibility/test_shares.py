@@ -7,13 +7,13 @@ import time
 import pytest
 from confluent_kafka import AcknowledgeType
 from conftest import ROOT, until
-from share_groups import SETTINGS, martlet, produce, share_consumer
+from share_groups import NO_TIMEOUTS, SETTINGS, martlet, produce, share_consumer
 
 
 @pytest.fixture
-def queue(make_broker):
+def queue(make_broker, request):
     """A broker with the topic `jobs` of one partition, and the group `workers`, which begins with the first record."""
-    broker = make_broker(*SETTINGS)
+    broker = make_broker(*SETTINGS, *getattr(request, "param", ()))
     martlet(broker, "topic", "create", "jobs", "--partitions", "1")
     martlet(broker, "group", "set", "workers", "share.auto.offset.reset=earliest")
     return broker
@@ -61,7 +61,8 @@ def test_twenty_workers_share_one_partition(queue):
     assert all(worker.count > 0 for worker in workers), [worker.count for worker in workers]
 
 
-def test_what_a_killed_worker_had_is_with_others_within_a_second(queue):
+@pytest.mark.parametrize("queue", [NO_TIMEOUTS], indirect=True)
+def test_the_records_of_a_killed_worker_are_redelivered_without_a_timeout(queue):
     produce(queue.address, "jobs", 10)
     script = ROOT / "Tests/Compatibility/share_groups.py"
     victim = subprocess.Popen([sys.executable, str(script), queue.address, "workers", "jobs"], stdin=subprocess.PIPE,
@@ -76,9 +77,7 @@ def test_what_a_killed_worker_had_is_with_others_within_a_second(queue):
     until(lambda: len(done) == 1)
     assert done == [(0, 1)]
     victim.kill()
-    start = time.monotonic()
     until(lambda: len(done) == 11)
-    assert time.monotonic() - start < 1
     victim.wait(30)
     worker.is_over.set()
     worker.join(60)

@@ -2,7 +2,6 @@
 import subprocess
 import sys
 import threading
-import time
 
 import pytest
 from confluent_kafka import Producer
@@ -10,10 +9,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 
 from chaos_cluster import Cluster
 from conftest import BINARY, ROOT, until
-from share_groups import SETTINGS
-
-# Default of share.record.lock.duration.ms.
-LOCK = 30
+from share_groups import NO_TIMEOUTS, SETTINGS
 
 
 def martlet(cluster, *words, check=True):
@@ -25,15 +21,16 @@ def martlet(cluster, *words, check=True):
 def leader(cluster, topic):
     """The node that leads the only partition of a topic."""
     admin = AdminClient({"bootstrap.servers": cluster.servers, "log_level": 0})
-    return cluster.nodes[until(lambda: admin.list_topics(topic, timeout=10).topics[topic].partitions.get(0)).leader - 1]
+    return cluster.nodes[until(lambda: admin.list_topics(topic, timeout=60).topics[topic].partitions.get(0)).leader - 1]
 
 
 @pytest.fixture
-def cluster(tmp_path):
+def cluster(tmp_path, request):
     """Three brokers: one leads the topic `jobs`, another one has the states of its groups."""
     made = Cluster(tmp_path, has_links=False)
+    settings = [*SETTINGS, "share.coordinator.state.topic.num.partitions=1", *getattr(request, "param", ())]
     for node in made.nodes:
-        node.settings |= dict(setting.split("=") for setting in [*SETTINGS, "share.coordinator.state.topic.num.partitions=1"])
+        node.settings |= dict(setting.split("=") for setting in settings)
     made.start()
     made.make("first", 1)
     # The first worker of the cluster makes the topic of the states.
@@ -88,7 +85,8 @@ def test_no_record_is_lost_when_a_broker_dies_under_load(cluster, topic):
     assert sorted(set(done)) == list(range(3000))
 
 
-def test_what_a_worker_has_is_with_others_soon_after_a_broker_dies(cluster):
+@pytest.mark.parametrize("cluster", [NO_TIMEOUTS], indirect=True)
+def test_acquired_records_are_redelivered_without_a_timeout_after_a_broker_dies(cluster):
     martlet(cluster, "group", "set", "workers", "share.auto.offset.reset=earliest")
     producer = Producer({"bootstrap.servers": cluster.servers, "acks": "all"})
     for number in range(10):
@@ -101,9 +99,7 @@ def test_what_a_worker_has_is_with_others_soon_after_a_broker_dies(cluster):
     worker = Worker(cluster)
     until(lambda: len(martlet(cluster, "group", "members", "workers", "--no-headers").stdout.splitlines()) == 2)
     leader(cluster, "jobs").kill()
-    start = time.monotonic()
     until(lambda: lag(cluster) == "0")
-    assert time.monotonic() - start < LOCK
     holder.kill()
     holder.wait(30)
     assert sorted(worker.end()) == list(range(10))

@@ -15,7 +15,7 @@ PARTITIONS = 150
 def nodes(make_node):
     port = free_port()
     # A broker that a busy machine has got fenced would stay so without the controller.
-    common = {"controller_quorum_voters": f"1@127.0.0.1:{port}", "broker_session_timeout_ms": 9000}
+    common = {"controller_quorum_voters": f"1@127.0.0.1:{port}"}
     controller = make_node(port, process_roles="controller", listeners=f"CONTROLLER://127.0.0.1:{port}", **common)
     broker = make_node(martlet_admin_listener="http://127.0.0.1:0", offsets_topic_num_partitions=1,
                        offsets_topic_replication_factor=1,

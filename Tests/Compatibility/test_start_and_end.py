@@ -30,7 +30,7 @@ def test_listeners_of_both_families_share_a_port(tmp_path, first, second):
     try:
         until(lambda: "broker started" in broker.log.read_text())
         for host in ("127.0.0.1", "::1"):
-            socket.create_connection((host, broker.port), timeout=5).close()
+            socket.create_connection((host, broker.port), timeout=60).close()
         broker.stop()
     finally:
         if broker.is_running():

@@ -42,7 +42,7 @@ def read(broker, topic, isolation="read_committed", count=None):
     consumer = confluent_kafka.Consumer({
         "bootstrap.servers": broker.address, "group.id": f"reader-{random.random()}", "auto.offset.reset": "earliest",
         "isolation.level": isolation, "enable.partition.eof": True, "enable.auto.commit": False})
-    partitions = consumer.list_topics(topic, timeout=10).topics[topic].partitions
+    partitions = consumer.list_topics(topic, timeout=60).topics[topic].partitions
     consumer.assign([confluent_kafka.TopicPartition(topic, number, 0) for number in partitions])
     ended, values = set(), []
     deadline = time.monotonic() + 60
@@ -129,7 +129,7 @@ def test_a_late_transaction_is_aborted(make_broker, transactional):
     late.send("out", "late")
     plain = confluent_kafka.Producer({"bootstrap.servers": broker.address})
     plain.produce("out", "behind", partition=0)
-    plain.flush(10)
+    plain.flush(60)
     assert read(broker, "out", count=1) == ["behind"]
     with pytest.raises(ERRORS):
         late.commit()
@@ -142,7 +142,7 @@ def test_offsets_count_with_the_transaction(make_broker, transactional):
     client = transactional(broker.address, "offsets")
 
     def committed():
-        return consumer.committed([confluent_kafka.TopicPartition("in", 0)], timeout=10)[0].offset
+        return consumer.committed([confluent_kafka.TopicPartition("in", 0)], timeout=60)[0].offset
 
     for offset, commits in ((3, False), (5, True), (7, False)):
         client.begin()
@@ -160,7 +160,7 @@ def test_transactions_survive_the_kill_of_the_broker(make_broker_on, tmp_path):
     client = producer(broker, "kept")
     client.begin_transaction()
     client.produce("out", "before", partition=0)
-    client.flush(10)
+    client.flush(60)
     broker.kill()
     broker.start()
     client.produce("out", "after", partition=1)
@@ -180,7 +180,7 @@ def test_an_open_transaction_is_described_and_aborted_by_hand(broker):
     late = producer(broker, "gone")
     late.begin_transaction()
     late.produce("out", "x", partition=0)
-    late.flush(10)
+    late.flush(60)
     described = martlet(broker, "transaction", "describe", "gone")
     assert "Ongoing" in described and "out-0" in described
     assert "gone" in martlet(broker, "transaction", "list", "--state", "ongoing")
@@ -210,7 +210,7 @@ def test_a_hanging_transaction_is_reported_found_and_ended(make_broker):
     produce_without_a_coordinator(broker, "out")
     plain = confluent_kafka.Producer({"bootstrap.servers": broker.address})
     plain.produce("out", "behind", partition=0)
-    plain.flush(10)
+    plain.flush(60)
     assert read(broker, "out") == []
     assert figures(broker)["martlet_late_transactions"] == 1
     health = subprocess.run([BINARY, "cluster", "health", "-b", broker.address], capture_output=True, text=True)

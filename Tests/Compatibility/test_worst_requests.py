@@ -90,6 +90,7 @@ def send_alone(broker, message):
         connection.recv(1 << 20)
 
 
+@pytest.mark.production_build
 def test_the_longest_request_of_each_kind_is_handled_soon(counted):
     """Measured on shorter ones, whose costs must grow no faster than their lengths."""
     def cost(request):
@@ -143,6 +144,7 @@ class Subscriber(Peer):
         return until(code, 60)[0]
 
 
+@pytest.mark.production_build
 def test_an_expression_for_topics_is_matched_in_small_steps(counted):
     member = Subscriber(counted.port, "patterns")
 
@@ -154,6 +156,7 @@ def test_an_expression_for_topics_is_matched_in_small_steps(counted):
     assert counted.of_loop(subscribe) < EXPRESSION_BOUND
 
 
+@pytest.mark.production_build
 def test_no_expression_takes_long_to_compile(counted):
     """Of each part the most that are taken, and the most that a request can have."""
     member = Subscriber(counted.port, "compiled")
@@ -178,6 +181,7 @@ def produce(peer, topic, batch, count=1):
     assert [code for _, code, *_ in struct.iter_unpack(">ihqqq", answer[10 + len(topic):-4])] == [0] * count
 
 
+@pytest.mark.production_build
 def test_a_small_batch_with_much_content_is_read_beside_the_loop(counted):
     batch = compressed_batch(120 << 20)
     assert len(batch) < 128 << 10
@@ -191,6 +195,7 @@ def test_a_small_batch_with_much_content_is_read_beside_the_loop(counted):
     assert counted.of_loop(search) < BATCH_BOUND
 
 
+@pytest.mark.production_build
 def test_many_batches_in_one_request_are_read_beside_the_loop(counted):
     """Each is too small for the pool."""
     noise = random.Random(1).randbytes(15_000)
@@ -210,6 +215,7 @@ def test_no_context_of_a_codec_keeps_a_large_window(broker):
     until(lambda: broker.resident_kib() < 60 << 10, 60, "the memory is not given back")
 
 
+@pytest.mark.production_build
 def test_a_new_rule_and_a_producer_id_cost_no_more_with_many_rules(tmp_path):
     settings = [
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found=true"]
@@ -237,6 +243,7 @@ def test_a_new_rule_and_a_producer_id_cost_no_more_with_many_rules(tmp_path):
         assert all(many < before + 1_000_000 for before, many in zip(few, costs(2))), few
 
 
+@pytest.mark.production_build
 def test_a_share_group_looks_at_each_of_its_partitions_once(tmp_path):
     """When the state of one has come, it does not look at all others again."""
     commands = [["topic", "create", "wide", "-p", "1000"], ["group", "set", "workers", "share.auto.offset.reset=earliest"],
@@ -280,6 +287,7 @@ def test_members_that_join_at_once_take_memory_for_each_and_not_for_each_pair(ma
     assert broker.resident_kib("VmHWM") - before < 60 << 10
 
 
+@pytest.mark.production_build
 def test_a_member_costs_little_more_in_a_large_group_than_in_a_small_one(tmp_path):
     """Without the new assignment, which comes only now and then."""
     settings = ["offsets.topic.num.partitions=1", "group.share.max.size=1000"]

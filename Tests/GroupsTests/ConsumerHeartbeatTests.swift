@@ -68,7 +68,8 @@ import WireProtocol
         #expect(Set(target.topicPartitions.map(\.topicId)) == [three, codec])
         #expect(epoch.assignmentEpoch == 2 && epoch.assignmentTimestamp == harness.wallClock)
         #expect(current.memberEpoch == 2 && current.previousMemberEpoch == 0 && current.state == 0)
-        #expect(current.assignedPartitions.flatMap { $0.assignmentEpochs ?? [] } == [2, 2, 2, 2])
+        let epochs: [Int32] = current.assignedPartitions.flatMap { $0.assignmentEpochs ?? [] }
+        #expect(epochs == [2, 2, 2, 2])
         #expect(current.partitionsPendingRevocation.isEmpty)
         // The sizes of the values in Kafka's log.
         #expect(harness.records.map { $0.plain.value?.count } == [48, 17, 56, 17, 88])

@@ -40,6 +40,9 @@ import Testing
         members[1].topics = [topics[0], topics[1]]
         let assignments = SimpleAssignment.assign(partitions, to: members)
         for (member, assignment) in zip(members, assignments) { #expect(member.topics.isSuperset(of: assignment.keys)) }
-        for topic in topics { #expect(Set(assignments.flatMap { $0[topic] ?? [] }) == [0, 1]) }
+        for topic in topics {
+            let assigned = assignments.compactMap { $0[topic] }.joined()
+            #expect(Set(assigned) == [0, 1])
+        }
     }
 }

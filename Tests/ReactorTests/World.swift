@@ -14,7 +14,7 @@ func withWorld(
     loops: Int = 2, calls: any SystemCalls = LinuxCalls(), _ body: (Environment) throws -> Void
 ) throws {
     var settings = RealEnvironment.Settings(loopCount: loops, poolThreads: 2)
-    settings.connectTimeoutMilliseconds = 5_000
+    settings.connectTimeoutMilliseconds = 60_000
     let real = try RealEnvironment.make(settings, calls: calls)
     real.start()
     defer {

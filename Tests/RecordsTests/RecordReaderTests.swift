@@ -254,7 +254,8 @@ private func patched<Value: FixedWidthInteger & BitwiseCopyable>(
                 return
             }
             #expect(count == faults.count)
-            #expect(faults.filter { $0.kind == .missingKey }.map(\.batchIndex) == (0..<17).map { $0 * 3 })
+            let keyless = faults.filter { $0.kind == .missingKey }.map(\.batchIndex)
+            #expect(keyless == Array(stride(from: 0, through: 48, by: 3)))
             // Records 3 and 36 have no key either; a record is refused once.
             #expect(faults.filter { $0.kind != .missingKey }.map(\.batchIndex) == [14, 25, 47])
             #expect(

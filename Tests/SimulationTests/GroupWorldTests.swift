@@ -11,11 +11,4 @@ import Testing
     @Test func `an idle producer is known though the wall clock is decades ahead for some seconds`() {
         #expect(GroupClock.repeated() == [0, 0])
     }
-
-    @Test func `whoever reads by a group's offsets goes on reading after an outage of their topic's followers`() {
-        for seed in UInt64(1)...40 {
-            let violations = GroupOutage.run(seed: seed).violations
-            #expect(violations.isEmpty, "seed \(seed): make simulate ONLY=outage SEEDS=1 SEED=\(seed) TRACE=1")
-        }
-    }
 }

@@ -36,12 +36,12 @@ import Testing
         #expect(world.elections == 1 && world.committedCount > 0)
     }
 
-    @Test(arguments: 1...25)
+    @Test(arguments: TestLevel.seeds(standard: 3, release: 25))
     func `kills that lose what was not synced lose nothing that was committed`(seed: UInt64) {
         _ = Self.run(seed, Self.faults { $0.kills = true }, voters: Int(seed % 7) + 1, observers: Int(seed % 2))
     }
 
-    @Test(arguments: 26...50)
+    @Test(arguments: TestLevel.seeds(standard: 3, release: 25, from: 26))
     func `loss, duplicates and partitions make no second leader of an epoch`(seed: UInt64) {
         let faults = Self.faults {
             $0.lossPercent = 5
@@ -54,8 +54,7 @@ import Testing
 
     @Test func `everything at once, with snapshots and changes of the voters`() {
         var (elections, changes, installs, truncations) = (0, 0, 0, 0)
-        let (first, last) = (UInt64(1), UInt64(60))
-        for seed in first...last {
+        for seed in TestLevel.seeds(standard: 5, release: 60) {
             let faults = Self.faults {
                 $0.lossPercent = 3
                 $0.duplicatePercent = 5
@@ -69,7 +68,8 @@ import Testing
             installs += world.installs
             truncations += world.truncations
         }
-        // The worlds did see what they are for.
+        // The full set of seeds must exercise every kind of event.
+        guard TestLevel.isRelease else { return }
         #expect(elections > 100 && changes > 20 && installs > 20 && truncations > 5)
     }
 }

@@ -41,7 +41,7 @@ import Testing
             for line in file.lines { for word in Self.words(Self.code(line)) { uses[word, default: 0] += 1 } }
         }
         // What only generated code calls is in these two.
-        for file in Tree.swift("Sources") where !["WireProtocol", "Bytes"].contains(file.room) {
+        for file in Tree.swift("Sources") where !["WireCore", "Bytes"].contains(file.room) {
             for declaration in Self.declarations(of: file) where !Self.called.contains(declaration.name) {
                 #expect(
                     uses[Substring(declaration.name)] != 1, "\(declaration.place) declares \(declaration.name), which nothing uses"

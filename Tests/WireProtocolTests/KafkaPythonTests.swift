@@ -8,7 +8,10 @@ import Testing
 import WireProtocol
 
 @Suite struct KafkaPythonTests {
-    @Test func `kafka-python reads every message that it knows and writes the same bytes`() throws {
+    private static let python = Folders.package.appendingPathComponent(".venv/bin/python")
+
+    @Test(.enabled(if: FileManager.default.fileExists(atPath: python.path), "needs kafka-python, which `make test` installs"))
+    func `kafka-python reads every message that it knows and writes the same bytes`() throws {
         let types = Dictionary(uniqueKeysWithValues: Messages.all.map { ($0.messageName, $0) })
         var random = SeededRandom(seed: 482)
         var lines = ""
@@ -23,13 +26,13 @@ import WireProtocol
             }
         }
         let answers = try askPeer(lines).split(separator: "\n")
-        let summary = try #require(answers.last, "kafka-python is not installed for python3")
+        let summary = try #require(answers.last, "kafka-python is not installed: run `make install`")
         let counts = summary.split(separator: " ").compactMap { Int($0) }
         #expect(counts.count == 2 && counts[0] > 1500, "\(summary)")
         for answer in answers.dropLast() { Issue.record("\(answer)") }
     }
 
-    private func reencoded<Body: WireProtocol.Message>(_ type: Body.Type, _ bytes: [UInt8], _ version: Int16) throws -> ByteSlice {
+    private func reencoded<Body: WireCore.Message>(_ type: Body.Type, _ bytes: [UInt8], _ version: Int16) throws -> ByteSlice {
         try Body(decoding: ByteSlice(bytes), version: version).encoded(version: version)
     }
 
@@ -44,9 +47,9 @@ import WireProtocol
         let input = folder.appendingPathComponent("lines")
         try Data(lines.utf8).write(to: input)
         let process = Process()
-        process.executableURL = URL(fileURLWithPath: "/usr/bin/env")
+        process.executableURL = Self.python
         let script = Folders.package.appendingPathComponent("Tests/WireProtocolTests/Peers/kafka_python_peer.py").path
-        process.arguments = ["python3", script]
+        process.arguments = [script]
         process.standardInput = try FileHandle(forReadingFrom: input)
         let output = Pipe()
         process.standardOutput = output

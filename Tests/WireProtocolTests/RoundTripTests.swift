@@ -30,7 +30,7 @@ import WireProtocol
         }
     }
 
-    private func problem<Body: WireProtocol.Message>(
+    private func problem<Body: WireCore.Message>(
         _ type: Body.Type, _ bytes: [UInt8], _ dump: FieldDump, _ version: Int16
     ) throws -> String? {
         var reader = ByteReader(ByteSlice(bytes))
@@ -49,7 +49,7 @@ import WireProtocol
         }
     }
 
-    private func roundTripOfDefaults<Body: WireProtocol.Message>(_ type: Body.Type, _ version: Int16) throws {
+    private func roundTripOfDefaults<Body: WireCore.Message>(_ type: Body.Type, _ version: Int16) throws {
         let encoded = Body().encoded(version: version)
         #expect(encoded.count == Body().encodedSize(version: version), "\(Body.messageName) v\(version)")
         #expect(throws: Never.self, "\(Body.messageName) v\(version)") { try Body(decoding: encoded, version: version) }

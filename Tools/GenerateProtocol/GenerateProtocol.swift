@@ -1,28 +1,45 @@
-// The build-tool plugin of `WireProtocol`: runs ProtocolGenerator over `Protocol/` when one of its files has changed.
-// One command makes all files, because the index needs all messages; the generator leaves unchanged files alone.
+// The build-tool plugin of `WireCore` and `WireProtocol`. It decides which of the two modules gets each message, and runs
+// ProtocolGenerator when a file in `Protocol/` has changed.
 
 import Foundation
 import PackagePlugin
 
 @main
 struct GenerateProtocol: BuildToolPlugin {
+    /// The directories and schemas of `Protocol/` that go to the optimized `WireCore`: messages that are sent for every batch,
+    /// commit, heartbeat or transaction, and records that a node replays in bulk at startup. `WireProtocol` gets the rest.
+    private static let coreSchemas: Set<String> = [
+        "api", "header", "metadata", "share-records", "transaction-records",
+        "ConsumerGroupHeartbeat", "Heartbeat", "JoinGroup", "SyncGroup", "OffsetCommit", "OffsetFetch",
+        "GroupMetadataRecord", "OffsetCommitRecord",
+        "ShareAcknowledge", "ShareFetch", "WriteShareGroupState",
+        "AddOffsetsToTxn", "AddPartitionsToTxn", "EndTxn", "TxnOffsetCommit", "WriteTxnMarkers",
+    ]
+
     func createBuildCommands(context: PluginContext, target: any Target) throws -> [Command] {
         let root = context.package.directoryURL.appending(path: "Protocol").resolvingSymlinksInPath()
-        let output = context.pluginWorkDirectoryURL
         var inputs: [URL] = []
         let files = FileManager.default.enumerator(at: root, includingPropertiesForKeys: nil)
         while let file = files?.nextObject() as? URL {
             if file.pathExtension == "schema" || file.lastPathComponent == "error-codes.tsv" { inputs.append(file) }
         }
         inputs.sort { $0.path < $1.path }
-        let schemas = inputs.filter { $0.pathExtension == "schema" }
-        let names = schemas.map { $0.deletingPathExtension().lastPathComponent } + ["Messages", "ErrorCode+Table"]
-        let generator = try context.tool(named: "ProtocolGenerator")
+
+        let isCore = target.name == "WireCore"
+        var names: [String] = isCore ? ["ApiKey", "MetadataRecord", "ErrorCode+Table"] : ["Messages"]
+        for schema in inputs where schema.pathExtension == "schema" {
+            let name = schema.deletingPathExtension().lastPathComponent
+            let directory = schema.deletingLastPathComponent().lastPathComponent
+            let isCoreSchema = Self.coreSchemas.contains(name) || Self.coreSchemas.contains(directory)
+            if isCoreSchema == isCore { names.append(name) }
+        }
+        let outputs: [URL] = names.map { context.pluginWorkDirectoryURL.appending(path: "\($0).swift") }
+        let paths: [String] = (inputs + outputs).map(\.path)
         return [
             .buildCommand(
-                displayName: "Generating the wire protocol", executable: generator.url,
-                arguments: ["--output", output.path] + inputs.map(\.path), inputFiles: inputs,
-                outputFiles: names.map { output.appending(path: "\($0).swift") })
+                displayName: "Generating the messages of \(target.name)",
+                executable: try context.tool(named: "ProtocolGenerator").url, arguments: ["--generate"] + paths,
+                inputFiles: inputs, outputFiles: outputs)
         ]
     }
 }

@@ -1,6 +1,6 @@
 // The command line of the generator. It writes a file only if its content has changed.
 //
-//   ProtocolGenerator --output <folder> <schema or table files>    one Swift file per schema, and the index
+//   ProtocolGenerator --generate <input and output files>          writes the named Swift files from the schemas and the error table
 //   ProtocolGenerator --lock <schema files>                        the lock of `Protocol/evolution.lock`, to stdout
 
 import Foundation
@@ -34,18 +34,26 @@ func load(_ paths: [String]) -> [(path: String, messages: [Message])] {
     }
 }
 
-func generate(into folder: String, from paths: [String]) {
-    let files = load(paths.filter { $0.hasSuffix(".schema") })
-    for file in files {
-        let url = URL(fileURLWithPath: file.path)
-        let source = url.deletingLastPathComponent().lastPathComponent + "/" + url.lastPathComponent
-        let name = url.deletingPathExtension().lastPathComponent
-        write(FileEmitter.emit(file.messages, source: source), to: "\(folder)/\(name).swift")
-    }
-    write(IndexEmitter.emit(files.flatMap(\.messages)), to: "\(folder)/Messages.swift")
-    for path in paths where path.hasSuffix("error-codes.tsv") {
-        guard let text = ErrorCodeEmitter.emit(read(path)) else { fail("\(path): error: a line is not of five fields") }
-        write(text, to: "\(folder)/ErrorCode+Table.swift")
+/// Writes the Swift files among `paths`. The name of each one selects its content: a schema of that name, or an index.
+func generate(_ paths: [String]) {
+    let schemas = load(paths.filter { $0.hasSuffix(".schema") })
+    let messages = schemas.flatMap(\.messages)
+    for output in paths where output.hasSuffix(".swift") {
+        switch URL(fileURLWithPath: output).deletingPathExtension().lastPathComponent {
+        case "ApiKey": write(IndexEmitter.apiKeys(messages), to: output)
+        case "MetadataRecord": write(IndexEmitter.metadataRecord(messages), to: output)
+        case "Messages": write(IndexEmitter.messageTypes(messages), to: output)
+        case "ErrorCode+Table":
+            guard let table = paths.first(where: { $0.hasSuffix(".tsv") }) else { fail("\(output): error: no error code table") }
+            guard let text = ErrorCodeEmitter.emit(read(table)) else { fail("\(table): error: every line needs five fields") }
+            write(text, to: output)
+        case let name:
+            guard let schema = schemas.first(where: { $0.path.hasSuffix("/\(name).schema") }) else {
+                fail("\(output): error: there is no schema named \(name)")
+            }
+            let source = schema.path.split(separator: "/").suffix(2).joined(separator: "/")
+            write(FileEmitter.emit(schema.messages, source: source), to: output)
+        }
     }
 }
 
@@ -53,12 +61,12 @@ func generate(into folder: String, from paths: [String]) {
 enum GeneratorCommand {
     static func main() {
         let arguments = Array(CommandLine.arguments.dropFirst())
-        if arguments.first == "--output", arguments.count > 2 {
-            generate(into: arguments[1], from: Array(arguments.dropFirst(2)))
+        if arguments.first == "--generate", arguments.count > 2 {
+            generate(Array(arguments.dropFirst()))
         } else if arguments.first == "--lock", arguments.count > 1 {
             print(EvolutionLock.text(of: load(Array(arguments.dropFirst())).flatMap(\.messages)), terminator: "")
         } else {
-            fail("usage: ProtocolGenerator --output <folder> <files> | --lock <files>")
+            fail("usage: ProtocolGenerator --generate <files> | --lock <files>")
         }
     }
 }

@@ -1,4 +1,4 @@
-// Writes the file that knows all messages: the api keys, the list of messages, and the metadata records as one enum.
+// Writes the files that cover all messages: the API keys, the list of messages, and the metadata records as one enum.
 
 import ProtocolSchema
 
@@ -14,18 +14,47 @@ enum IndexEmitter {
         return name.prefix(1).lowercased() + name.dropFirst()
     }
 
-    static func emit(_ messages: [Message]) -> String {
+    static func apiKeys(_ messages: [Message]) -> String {
+        file { emitApiKeys(messages, &$0) }
+    }
+
+    static func metadataRecord(_ messages: [Message]) -> String {
+        file { text in
+            text.line("import Bytes")
+            text.line("")
+            emitMetadataRecord(keyed(messages, .metadata), &text)
+        }
+    }
+
+    /// The tables that name every message type, which only `WireProtocol` can see.
+    static func messageTypes(_ messages: [Message]) -> String {
+        file { text in
+            emitAll(messages, &text)
+            text.line("")
+            text.block("extension ApiKey") { text in
+                emitApiTable("package var requestType: any RequestMessage.Type", messages, &text) { "\($0.name).self" }
+                emitApiTable("package var responseType: any ResponseMessage.Type", messages, &text) {
+                    "\($0.name.dropLast("Request".count))Response.self"
+                }
+            }
+        }
+    }
+
+    private static func file(_ body: (inout SwiftText) -> Void) -> String {
         var text = SwiftText()
         text.line("// Generated from Protocol/ by ProtocolGenerator. Do not edit.")
         text.line("")
-        text.line("import Bytes")
-        text.line("")
-        emitApiKeys(messages, &text)
-        text.line("")
-        emitAll(messages, &text)
-        text.line("")
-        emitMetadataRecord(keyed(messages, .metadata), &text)
+        body(&text)
         return text.text
+    }
+
+    /// Emits a computed property of `ApiKey` with one value for each request.
+    private static func emitApiTable(_ head: String, _ messages: [Message], _ text: inout SwiftText, value: (Message) -> String) {
+        text.block(head) { text in
+            text.line("switch self {")
+            for (_, message) in keyed(messages, .request) { text.line("case .\(caseName(message)): \(value(message))") }
+            text.line("}")
+        }
     }
 
     /// The messages of a kind with their keys, in ascending order.
@@ -37,19 +66,15 @@ enum IndexEmitter {
     private static func emitApiKeys(_ messages: [Message], _ text: inout SwiftText) {
         let requests = keyed(messages, .request)
         text.line("/// The kinds of request, by the number that a request header begins with.")
-        text.block("package enum ApiKey: Int16, CaseIterable, Sendable, Hashable") { text in
+        text.block("package enum ApiKey: Int16, CaseIterable, Sendable, Hashable, CustomStringConvertible") { text in
             for (key, message) in requests {
                 text.line("/// \(message.text)")
                 text.line("case \(caseName(message)) = \(key)")
             }
-            func table(_ head: String, _ value: (Message) -> String) {
-                text.line("")
-                text.block(head) { text in
-                    text.line("switch self {")
-                    for (_, message) in requests { text.line("case .\(caseName(message)): \(value(message))") }
-                    text.line("}")
-                }
-            }
+            func table(_ head: String, _ value: (Message) -> String) { emitApiTable(head, messages, &text, value: value) }
+            text.line("")
+            text.line("/// The name in Kafka's protocol documentation, such as `Produce`.")
+            table("package var description: String") { "\"\($0.name.dropLast("Request".count))\"" }
             text.line("")
             text.line("/// The versions that have a schema here.")
             table("package var versions: ClosedRange<Int16>") { "\($0.versions.lower)...\($0.versions.upper)" }
@@ -64,8 +89,6 @@ enum IndexEmitter {
             table("package var listeners: ListenerKinds") { message in
                 "[" + message.listeners.map { ".\($0)" }.joined(separator: ", ") + "]"
             }
-            table("package var requestType: any RequestMessage.Type") { "\($0.name).self" }
-            table("package var responseType: any ResponseMessage.Type") { "\($0.name.dropLast(7))Response.self" }
         }
     }
 

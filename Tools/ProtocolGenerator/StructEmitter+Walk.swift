@@ -24,7 +24,8 @@ extension StructEmitter {
     }
 
     func emitWalk(_ text: inout SwiftText) {
-        text.block("mutating func walk(_ fields: inout some FieldVisitor & ~Copyable, _ version: Int16, all: Bool)") { text in
+        let head = "package mutating func walk(_ fields: inout some FieldVisitor & ~Copyable, _ version: Int16, all: Bool)"
+        text.block(head) { text in
             declaringFlexible(&text) { text in
                 var rest = structure.fields[...]
                 while let first = rest.first {

@@ -6,16 +6,6 @@
 import Glibc
 import Simulation
 
-let worldKinds: [(name: String, run: (UInt64) -> ProduceAndFetch.SimulationOutcome)] = [
-    ("kills", ProduceAndFetch.run), ("disk", FailingDisk.run), ("sweep", CrashSweep.run), ("log", LogModel.run),
-    ("commits", CommitOffsets.run), ("groups", GroupWorld.run), ("replicas", ReplicaWorld.run),
-    ("outage", GroupOutage.run), ("raft", QuorumHistory.run), ("cluster", ClusterWorld.run),
-    ("transactions", ClusterWorld.runWithTransactions), ("controller", ControllerWorld.run),
-    ("shares", ShareWorld.run), ("share-states", ShareStates.run), ("share-groups", ShareGroupWorld.run),
-    ("share-outage", ShareOutage.run), ("deaths", DeathWorld.run), ("queues", QueueWorld.run), ("amqp", AmqpWorld.run),
-    ("delays", DelayWorld.run), ("bucket", BucketWorld.run), ("streams", StreamsWorld.run), ("balance", BalanceWorld.run),
-    ("open-transaction", OpenTransaction.run),
-]
 var seeds: UInt64 = 100
 var from: UInt64 = 1
 var showsTrace = false
@@ -34,10 +24,15 @@ while let argument = rest.popFirst() {
     case "--rate": showsRate = true
     case "--revision": revision = rest.popFirst() ?? revision
     default:
-        let names = worldKinds.map(\.name).joined(separator: "|")
+        let names = Scenario.all.map(\.name).joined(separator: "|")
         print("simulate [--seeds N] [--from SEED] [--trace] [--only \(names)] [--until-failure] [--rate] [--revision REVISION]")
         exit(2)
     }
+}
+
+if let only, !Scenario.all.contains(where: { $0.name == only }) {
+    print("there is no scenario named \(only); expected one of: \(Scenario.all.map(\.name).joined(separator: ", "))")
+    exit(2)
 }
 
 /// Prints what a line begins with at once: a world may end the process, and is to be known then.
@@ -51,7 +46,7 @@ var passed = 0
 var simulatedSeconds = 0.0
 for seed in from..<from + seeds {
     var isGood = true
-    for kind in worldKinds where only == nil || kind.name == only {
+    for kind in Scenario.all where only == nil || kind.name == only {
         announce("seed \(seed) \(kind.name)", endsLine: showsTrace)
         let outcome = kind.run(seed)
         simulatedSeconds += outcome.simulatedSeconds

@@ -4,6 +4,10 @@
 #ifndef MARTLET_CTLS_H
 #define MARTLET_CTLS_H
 
+#if !__has_include(<openssl/ssl.h>)
+#error "openssl/ssl.h is missing: install the Debian package libssl-dev, or run `make install-libraries`"
+#endif
+
 #include <stddef.h>
 #include <stdint.h>
 

@@ -30,7 +30,7 @@ package enum ConfigResource: Hashable, Sendable {
     /// The plan of the balance, from a Martlet broker.
     case balance(NodeId)
 
-    var type: Int8 {
+    package var type: Int8 {
         switch self {
         case .topic: 2
         case .broker: 4
@@ -60,7 +60,7 @@ package enum ConfigResource: Hashable, Sendable {
     }
 
     /// The name in messages.
-    var title: String {
+    package var title: String {
         switch self {
         case .topic(let name): "topic '\(name)'"
         case .group(let name), .shareRecords(let name, _): "group '\(name)'"
@@ -96,7 +96,7 @@ package struct ConfigEntry: Hashable, Sendable {
     /// The source in the protocol, which `sourceName` explains; -1 if unknown.
     package var source: Int8
     /// The values that the key has in each source, also those that another one hides.
-    var layers: [Int8: String] = [:]
+    package var layers: [Int8: String] = [:]
 
     /// The source as a word.
     package var sourceName: String {
@@ -227,7 +227,7 @@ extension Admin {
 
 extension DescribeConfigsRequest {
     /// Asks for `keys` of each resource; for all entries without them.
-    init(_ resources: [(type: Int8, name: String)], keys: [String]? = nil) {
+    package init(_ resources: [(type: Int8, name: String)], keys: [String]? = nil) {
         self.init()
         self.resources = resources.map { type, name in
             DescribeConfigsResource { ($0.resourceType, $0.resourceName, $0.configurationKeys) = (type, name, keys) }

@@ -30,6 +30,11 @@ package struct OffsetToCommit: Hashable, Sendable {
 package struct OffsetOutcome: Hashable, Sendable {
     package var partition: TopicPartition
     package var code: ErrorCode
+
+    package init(partition: TopicPartition, code: ErrorCode) {
+        self.partition = partition
+        self.code = code
+    }
 }
 
 extension Admin {

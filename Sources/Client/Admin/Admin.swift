@@ -6,7 +6,7 @@
 
 package import Basics
 import Environment
-import WireProtocol
+package import WireProtocol
 
 /// The administrative operations of a client, which end at the same deadline.
 package struct Admin {
@@ -22,13 +22,13 @@ package struct Admin {
         package var name: String
         package var error: ClientError?
 
-        init(topic: String, _ code: ErrorCode, _ message: String?) {
+        package init(topic: String, _ code: ErrorCode, _ message: String?) {
             (name, error) = (topic, Admin.error(code, "topic '\(topic)'", message))
         }
     }
 
     /// The `timeoutMs` of a request.
-    var remainingMilliseconds: Int32 {
+    package var remainingMilliseconds: Int32 {
         Int32(clamping: max(1, (deadline - client.loop.now).wholeMilliseconds))
     }
 
@@ -40,7 +40,7 @@ package struct Admin {
 
     /// Sends a request, and passes what `read` makes of the response to `completion`. The request is repeated until the deadline while
     /// `code` returns a retriable error. If the throttle time of a quota ends after the deadline, `read` gets the response with the error.
-    func send<Request: RequestMessage, Value>(
+    package func send<Request: RequestMessage, Value>(
         _ request: Request, to destination: Destination, retrying code: @escaping (Request.Response) -> ErrorCode? = { _ in nil },
         completion: @escaping ResultHandler<Value>, read: @escaping (Request.Response) throws(ClientError) -> Value
     ) {
@@ -60,7 +60,7 @@ package struct Admin {
 
     /// Sends a request to a coordinator, and passes what `read` makes of the response to `completion`. `code` returns the error of the
     /// whole response, which says whether the coordinator has moved.
-    func send<Request: RequestMessage, Value>(
+    package func send<Request: RequestMessage, Value>(
         _ request: Request, over coordinator: CoordinatorClient, code: @escaping (Request.Response) -> ErrorCode?,
         completion: @escaping ResultHandler<Value>, read: @escaping (Request.Response) throws(ClientError) -> Value
     ) {
@@ -68,7 +68,7 @@ package struct Admin {
     }
 
     /// Calls `body` with new metadata of the brokers and `topics`. If there are none, `completion` gets the error.
-    func withMetadata<Value>(
+    package func withMetadata<Value>(
         of topics: [String] = [], orFail completion: @escaping ResultHandler<Value>, _ body: @escaping (ClusterMetadata) -> Void
     ) {
         client.refreshMetadata(topics: topics, deadline: deadline) { result in
@@ -80,7 +80,7 @@ package struct Admin {
     }
 
     /// Makes an operation again, with new metadata of `topics`, while it fails since a partition has another leader.
-    func followingLeaders<Value>(
+    package func followingLeaders<Value>(
         of topics: [String], completion: @escaping ResultHandler<Value>,
         _ operation: @escaping (@escaping ResultHandler<Value>) -> Void
     ) {
@@ -98,7 +98,7 @@ package struct Admin {
     }
 
     /// Sends a request to all brokers, and joins what `read` finds in their responses. Fails with the first error of a broker.
-    func onAllBrokers<Request: RequestMessage, Item>(
+    package func onAllBrokers<Request: RequestMessage, Item>(
         _ request: Request, code: KeyPath<Request.Response, ErrorCode>, completion: @escaping ResultHandler<[Item]>,
         read: @escaping (Request.Response, NodeId) -> [Item]
     ) {
@@ -113,14 +113,14 @@ package struct Admin {
     }
 
     /// Returns the error of a response code, or nil if the code is no error.
-    static func error(_ code: ErrorCode, _ what: String, _ message: String?) -> ClientError? {
+    package static func error(_ code: ErrorCode, _ what: String, _ message: String?) -> ClientError? {
         code.isError ? .refused(code, what, message) : nil
     }
 }
 
 extension Result where Failure == ClientError {
     /// Returns what `read` makes of the value, or the error that it throws.
-    func reading<Value>(_ read: (Success) throws(ClientError) -> Value) -> Result<Value, ClientError> {
+    package func reading<Value>(_ read: (Success) throws(ClientError) -> Value) -> Result<Value, ClientError> {
         Result<Value, ClientError> { () throws(ClientError) in try read(get()) }
     }
 }

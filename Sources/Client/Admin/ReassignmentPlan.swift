@@ -178,3 +178,18 @@ package struct ReassignmentPlan: Sendable {
 
     private func rack(_ id: NodeId) -> String? { nodes.first { $0.broker.id == id }?.broker.rack }
 }
+
+/// A reassignment that has not completed.
+package struct OngoingReassignment: Hashable, Sendable {
+    package var partition: TopicPartition
+    package var replicas: [NodeId]
+    package var adding: [NodeId]
+    package var removing: [NodeId]
+
+    package init(partition: TopicPartition, replicas: [NodeId], adding: [NodeId], removing: [NodeId]) {
+        self.partition = partition
+        self.replicas = replicas
+        self.adding = adding
+        self.removing = removing
+    }
+}

@@ -100,16 +100,6 @@ package struct DeadLetterTopic: Sendable {
     }
 }
 
-extension ListedGroup {
-    /// Whether the group has only the marks of a dead-letter topic. Groups of consumers have a protocol type.
-    package var hasMarks: Bool { protocolType.isEmpty && RedriveGroup.topic(of: id) != nil }
-}
-
-extension DescribedGroup {
-    /// The dead-letter topic whose marks the group has; nil for groups of consumers.
-    package var markedTopic: String? { protocolType.isEmpty && members.isEmpty ? RedriveGroup.topic(of: id) : nil }
-}
-
 /// The dead letters that were brought back one by one, as the metadata of the committed offset have them: `returned:` and their
 /// distances from that offset.
 enum ReturnMarks {

@@ -1,8 +1,8 @@
 // The subscriptions and assignments that members of classic groups exchange through the coordinator, which does not read them.
 // Each begins with its version. A member reads an unknown version as the newest version that it knows (KIP-429).
 
-import Basics
-import Bytes
+package import Basics
+package import Bytes
 import WireProtocol
 
 extension Message {
@@ -15,7 +15,7 @@ extension Message {
     }
 
     /// Decodes a message that follows its version.
-    init(prefixed bytes: ByteSlice) throws(DecodeError) {
+    package init(prefixed bytes: ByteSlice) throws(DecodeError) {
         var reader = ByteReader(bytes)
         let version = try reader.readInteger(Int16.self, "Version")
         try self.init(from: &reader, version: max(0, min(version, Self.versions.upperBound)))
@@ -33,7 +33,7 @@ extension ConsumerProtocolAssignment {
         }
     }
 
-    var flat: [Basics.TopicPartition] {
+    package var flat: [Basics.TopicPartition] {
         assignedPartitions.flatMap { topic in topic.partitions.map { Basics.TopicPartition(topic.topic, $0) } }
     }
 }

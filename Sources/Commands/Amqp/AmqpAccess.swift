@@ -1,8 +1,10 @@
 // `martlet amqp user …` and `martlet amqp rights …`: who logs in by AMQP, and what it may do there.
 
+import AdminClient
 import Basics
 import Bytes
 import Client
+import CommandKit
 import Security
 
 enum AmqpAccess {

@@ -1,8 +1,10 @@
 // `martlet amqp connections`, `channels`, `consumers` and `close`: the clients of AMQP at all brokers.
 
+import AdminClient
 import Basics
 import Bytes
 import Client
+import CommandKit
 
 enum AmqpClients {
     private static func path(_ list: String, _ arguments: Arguments) -> [String] {

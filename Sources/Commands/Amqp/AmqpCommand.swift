@@ -1,8 +1,10 @@
 // `martlet amqp …`: what rabbitmqctl manages beside queues and exchanges. This file has the virtual hosts and the policies.
 
+import AdminClient
 import Basics
 import Bytes
 import Client
+package import CommandKit
 
 package enum AmqpCommand {
     package static let spec = CommandSpec(

@@ -1,8 +1,10 @@
 // `bind` and `unbind` of `martlet queue` and `martlet exchange`. As in AMQP, the destination comes first.
 
+import AdminClient
 import Basics
 import Bytes
 import Client
+import CommandKit
 
 /// What gets the messages of a binding.
 enum BindingEnd: String {

@@ -3,6 +3,7 @@
 import Basics
 import Bytes
 import Client
+import CommandKit
 
 struct DefinitionFile {
     /// Since RabbitMQ 4.1 the file of one virtual host has its name under this key.

@@ -1,8 +1,10 @@
 // `martlet amqp import`: asks a broker what a file of definitions would do, prints this plan, and sends the file in small parts.
 
+import AdminClient
 import Basics
 import Bytes
 import Client
+import CommandKit
 
 struct DefinitionImport {
     static let spec = CommandSpec(

@@ -3,6 +3,7 @@
 
 import Basics
 import Bytes
+import CommandKit
 
 struct EditedJson {
     private let name: String

@@ -1,8 +1,11 @@
 // `martlet exchange …`: the exchanges of AMQP, which route messages to queues.
 
+import AdminClient
 import Basics
 import Bytes
 import Client
+package import CommandKit
+import RecordCommands
 
 package enum ExchangeCommand {
     package static let spec = CommandSpec(

@@ -1,9 +1,11 @@
 // A queue as the commands know it: by its log, which needs only rights on its topic and its group, and by the management API, which
 // knows all virtual hosts and names, temporary queues and streams.
 
+import AdminClient
 import Basics
 import Bytes
 import Client
+import CommandKit
 import Configuration
 import WireProtocol
 

@@ -1,10 +1,13 @@
 // Sends the input of a command as messages of AMQP, one after the other: to an exchange, or to a queue by the default exchange.
 
+import AdminClient
 import Basics
 import Bytes
 import Client
+import CommandKit
 import Environment
 import Reactor
+import RecordCommands
 import Records
 
 final class MessageSender {

@@ -1,8 +1,10 @@
 // `martlet queue declare`: makes a queue as a client of AMQP does.
 
+import AdminClient
 import Basics
 import Bytes
 import Client
+import CommandKit
 import Configuration
 import WireProtocol
 

@@ -1,8 +1,11 @@
 // Takes messages out of a queue by the management API: `martlet queue move`, and `get` where no share group can do it.
 
+import AdminClient
 import Basics
 import Bytes
 import Client
+import CommandKit
+import RecordCommands
 
 enum QueueTransfer {
     static let move = CommandSpec(

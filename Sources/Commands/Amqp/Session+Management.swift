@@ -1,8 +1,10 @@
 // What the commands of AMQP share: requests of the management API, the option for the virtual host, and lists of its objects.
 
+import AdminClient
 import Basics
 import Bytes
 import Client
+import CommandKit
 import WireProtocol
 
 extension Session {

@@ -1,8 +1,10 @@
 // `martlet acl add` and `martlet acl remove`.
 
 import Access
+import AdminClient
 import Basics
 import Client
+import CommandKit
 
 extension AccessCommand {
     private static let allowOption = OptionSpec(

@@ -3,6 +3,7 @@
 
 import Access
 import Basics
+package import CommandKit
 
 package enum AccessCommand {
     package static let spec = CommandSpec(

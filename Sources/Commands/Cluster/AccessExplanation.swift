@@ -2,9 +2,11 @@
 // the cluster, as a broker does.
 
 import Access
+import AdminClient
 import Basics
 import Bytes
 import Client
+import CommandKit
 
 extension AccessCommand {
     static let explain = CommandSpec(

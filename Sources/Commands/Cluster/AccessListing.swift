@@ -1,9 +1,11 @@
 // `martlet acl list`.
 
 import Access
+import AdminClient
 import Basics
 import Bytes
 import Client
+import CommandKit
 
 extension AccessCommand {
     static let list = CommandSpec(

@@ -1,9 +1,11 @@
 // `martlet cluster balance`: prints what the balance of the active controller sees and plans.
 
+import AdminClient
 import Balance
 import Basics
 import Bytes
 import Client
+import CommandKit
 
 enum ClusterBalance {
     static let spec = CommandSpec(

@@ -1,8 +1,10 @@
 // `martlet cluster …`: commands for the whole cluster.
 
+import AdminClient
 import Basics
 import Bytes
 import Client
+package import CommandKit
 
 package enum ClusterCommand {
     package static let spec = CommandSpec(

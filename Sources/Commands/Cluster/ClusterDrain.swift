@@ -3,9 +3,11 @@
 // A drained broker stays drained: it becomes the last replica of partitions whose first replica it was, so that no preferred
 // election gives it the leadership back.
 
+import AdminClient
 import Balance
 import Basics
 import Client
+import CommandKit
 import Reactor
 import WireProtocol
 

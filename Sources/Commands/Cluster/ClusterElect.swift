@@ -1,8 +1,10 @@
 // `martlet cluster elect`: elections of partition leaders (KIP-460).
 
+import AdminClient
 import Basics
 import Bytes
 import Client
+import CommandKit
 import WireProtocol
 
 enum ClusterElect {

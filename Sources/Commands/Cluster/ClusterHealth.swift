@@ -1,8 +1,10 @@
 // `martlet cluster health` prints the problems of the cluster and sets an exit code; `martlet cluster status` prints counts.
 
+import AdminClient
 import Basics
 import Bytes
 import Client
+import CommandKit
 import Reactor
 
 enum ClusterHealth {

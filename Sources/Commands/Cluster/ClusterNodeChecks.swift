@@ -1,7 +1,9 @@
 // What brokers report of themselves, for commands.
 
+import AdminClient
 import Basics
 import Client
+import CommandKit
 import Environment
 
 extension Session {

@@ -1,8 +1,10 @@
 // `martlet cluster nodes`: lists the registered brokers.
 
+import AdminClient
 import Basics
 import Bytes
 import Client
+import CommandKit
 import Environment
 
 enum ClusterNodes {

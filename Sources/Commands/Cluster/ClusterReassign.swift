@@ -1,8 +1,10 @@
 // `martlet cluster reassign`: moves partitions to other brokers (KIP-455).
 
+import AdminClient
 import Basics
 import Bytes
 import Client
+import CommandKit
 import Environment
 import Reactor
 import WireProtocol

@@ -1,7 +1,9 @@
 // The state of the cluster according to its brokers and its metadata quorum.
 
+import AdminClient
 import Basics
 import Client
+import CommandKit
 import WireProtocol
 
 struct ClusterState: Sendable {

@@ -1,9 +1,11 @@
 // `martlet doctor`: finds unsafe settings of a cluster, and prints for each the command that corrects it. Current problems, such
 // as a broker that is down, are in `martlet cluster health`.
 
+import AdminClient
 import Basics
 import Bytes
 import Client
+package import CommandKit
 import Environment
 
 package enum DoctorCommand {

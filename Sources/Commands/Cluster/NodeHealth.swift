@@ -3,6 +3,7 @@
 
 import Basics
 import Bytes
+import CommandKit
 import Configuration
 import Environment
 import Http

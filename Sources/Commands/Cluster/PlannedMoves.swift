@@ -1,9 +1,11 @@
 // Applies a reassignment plan: prints it, starts the reassignments and waits until they are complete. `reassign`, `drain` and
 // `decommission` use it.
 
+import AdminClient
 import Basics
 import Bytes
 import Client
+import CommandKit
 import Reactor
 import WireProtocol
 

@@ -2,6 +2,7 @@
 
 import Basics
 import Bytes
+package import CommandKit
 import Configuration
 import Environment
 import Reactor

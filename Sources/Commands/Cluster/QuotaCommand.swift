@@ -1,8 +1,10 @@
 // `martlet quota …`: limits for what clients send, fetch and change.
 
+import AdminClient
 import Basics
 import Bytes
 import Client
+package import CommandKit
 
 package enum QuotaCommand {
     package static let spec = CommandSpec(

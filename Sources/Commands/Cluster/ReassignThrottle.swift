@@ -4,6 +4,7 @@
 
 import Basics
 import Client
+import CommandKit
 import Configuration
 
 struct ReassignThrottle {

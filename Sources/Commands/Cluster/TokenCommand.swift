@@ -1,8 +1,10 @@
 // `martlet token …`: delegation tokens, by which programs log in for a user without knowing the password.
 
+import AdminClient
 import Basics
 import Bytes
 import Client
+package import CommandKit
 
 package enum TokenCommand {
     package static let spec = CommandSpec(

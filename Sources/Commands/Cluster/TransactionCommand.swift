@@ -1,8 +1,10 @@
 // `martlet transaction …`: transactions of producers, those that hang, and their end by hand.
 
+import AdminClient
 import Basics
 import Bytes
 import Client
+package import CommandKit
 import Environment
 import Reactor
 

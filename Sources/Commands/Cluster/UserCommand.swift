@@ -1,8 +1,10 @@
 // `martlet user …`: the users that log in with a password.
 
+import AdminClient
 import Basics
 import Bytes
 import Client
+package import CommandKit
 import Reactor
 import Security
 

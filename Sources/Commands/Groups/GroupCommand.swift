@@ -1,7 +1,9 @@
 // `martlet group …`: lists groups, their members and their lag, and resets or deletes committed offsets.
 
+import AdminClient
 import Basics
 import Client
+package import CommandKit
 import Reactor
 import WireProtocol
 

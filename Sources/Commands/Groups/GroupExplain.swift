@@ -1,8 +1,10 @@
 // `martlet group explain`: prints the recent history of a group.
 
+import AdminClient
 import Basics
 import Bytes
 import Client
+import CommandKit
 
 enum GroupExplain {
     static let spec = CommandSpec(

@@ -1,7 +1,9 @@
 // The lag of a group as commands print it: with its rates since the first request, and for share groups with the reasons.
 
+import AdminClient
 import Basics
 import Client
+import CommandKit
 import Environment
 import Reactor
 import WireProtocol

@@ -1,8 +1,10 @@
 // The options and the loop of `group describe` and `offsets -g`, which print the lag once or repeatedly.
 
+import AdminClient
 import Basics
 import Bytes
 import Client
+import CommandKit
 import Environment
 import Reactor
 

@@ -1,8 +1,10 @@
 // Formats groups, members and lag as tables and JSON.
 
+import AdminClient
 import Basics
 import Bytes
 import Client
+import CommandKit
 import Reactor
 
 enum GroupListing {

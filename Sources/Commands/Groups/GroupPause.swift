@@ -4,8 +4,10 @@
 // Rule: the pause of `--fence` has an end, so that the group continues even if this program is killed. A previous pause is
 // restored.
 
+import AdminClient
 import Basics
 import Client
+import CommandKit
 import Environment
 import Reactor
 import Synchronization

@@ -2,9 +2,11 @@
 //
 // An offset outside of a partition becomes its start or end. The new offsets are in `ResetTarget`.
 
+import AdminClient
 import Basics
 import Bytes
 import Client
+import CommandKit
 import Reactor
 import WireProtocol
 

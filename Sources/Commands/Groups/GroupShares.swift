@@ -1,9 +1,11 @@
 // The states of the unfinished records of a share group, and the number of its dead letters. `martlet group describe` prints them
 // beside the lag.
 
+import AdminClient
 import Basics
 import Bytes
 import Client
+import CommandKit
 import Configuration
 import Environment
 
@@ -81,21 +83,5 @@ extension Session {
             report.deadLetters = (name, (try? DeadLetterTopic(name, self).waitingCount) ?? 0)
         }
         return report
-    }
-
-    /// The number of records in each of `topics` that a share group has not begun to read, and need not do. Errors cost only the numbers.
-    func recordsBefore(group: String, of topics: [String]) -> [(topic: String, count: Int64)] {
-        let coordinator = coordinator(of: group)
-        let offsets: [ShareOffset] = (try? admin { $0.shareOffsets(coordinator.value, completion: $1) }) ?? []
-        let named = (try? values(of: "martlet.queue.groups", for: topics.map { .topic($0) })) ?? [:]
-        let new = topics.filter { topic in
-            !offsets.contains { $0.partition.topic == topic && $0.start >= .zero } && !splitList(named[topic] ?? "").contains(group)
-        }
-        guard !new.isEmpty, let known: [TopicInfo] = try? admin({ $0.describeTopics(new, completion: $1) }) else { return [] }
-        return known.compactMap { topic in
-            let found = (try? self.offsets(topic.topicPartitions.with([.start, .end]))) ?? []
-            let count = found.reduce(0) { $0 + $1.offset.rawValue * ($1.spec == .end ? 1 : -1) }
-            return count > 0 && found.allSatisfy { $0.error == nil } ? (topic.name, count) : nil
-        }
     }
 }

@@ -1,8 +1,10 @@
 // What commands print of streams groups: the tasks of members, the topology, and why the application does not run.
 
+import AdminClient
 import Basics
 import Bytes
 import Client
+import CommandKit
 
 enum GroupTasks {
     /// The tasks of members. TARGET has the active tasks that a member shall get, while they differ from its present ones.

@@ -9,6 +9,7 @@
 import Basics
 import Bytes
 import Client
+import CommandKit
 
 struct OffsetTable {
     struct Entry: Hashable {

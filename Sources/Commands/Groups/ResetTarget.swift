@@ -2,6 +2,7 @@
 
 import Basics
 import Client
+import CommandKit
 import Environment
 import Reactor
 

@@ -4,9 +4,11 @@
 // repeated, and finds the same descriptions.
 
 import Access
+import AdminClient
 import Basics
 import Bytes
 import Client
+import CommandKit
 import Configuration
 import WireProtocol
 

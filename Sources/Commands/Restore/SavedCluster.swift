@@ -3,6 +3,7 @@
 import Basics
 import Bytes
 import Client
+import CommandKit
 import Configuration
 import Log
 import WireProtocol

@@ -1,8 +1,10 @@
 // `martlet topic restore`: makes a topic that goes on behind the records which the bucket has of a deleted or lost one. Nothing is copied.
 
+import AdminClient
 import Basics
 import Bytes
 import Client
+import CommandKit
 import Configuration
 import Log
 

@@ -1,8 +1,10 @@
 // `martlet dlq …`: shows the dead letters of share groups, brings them back, and deletes them.
 
+import AdminClient
 import Basics
 import Bytes
 import Client
+package import CommandKit
 import Reactor
 import Records
 import WireProtocol

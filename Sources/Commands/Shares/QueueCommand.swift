@@ -1,11 +1,14 @@
 // `martlet queue …`: the commands for queues. The queue `jobs` is the topic and the share group `queue.jobs`. What has no such
 // log goes through the management API (`FoundQueue`).
 
+import AdminClient
 import Basics
 import Bytes
 import Client
+package import CommandKit
 import Configuration
 import Reactor
+import RecordCommands
 import WireProtocol
 
 package enum QueueCommand {

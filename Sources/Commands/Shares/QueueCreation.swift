@@ -1,7 +1,9 @@
 // `martlet queue create`: makes the topic of a queue, the settings of its group, and a topic for its dead letters.
 
+import AdminClient
 import Basics
 import Client
+import CommandKit
 import Configuration
 import WireProtocol
 

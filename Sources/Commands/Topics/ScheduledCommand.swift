@@ -1,8 +1,10 @@
 // `martlet scheduled …`: shows and cancels the delayed records that wait.
 
+import AdminClient
 import Basics
 import Bytes
 import Client
+package import CommandKit
 import WireProtocol
 
 package enum ScheduledCommand {

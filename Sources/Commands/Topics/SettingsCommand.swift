@@ -1,8 +1,10 @@
 // The subcommands `settings`, `set` and `unset` for topics, groups and brokers.
 
+import AdminClient
 import Basics
 import Bytes
 import Client
+import CommandKit
 import Configuration
 import Reactor
 
@@ -206,16 +208,6 @@ extension Session {
         guard let change = changes.first(where: { change in others.contains(where: change.name.hasPrefix) }) else { return nil }
         let advice = found.type == "classic" ? "; change the configuration of its consumers" : ""
         return "\(change.name) has no effect on group \(group), since it is a \(found.type) group\(advice)"
-    }
-
-    /// Returns the values of a key by the names of their owners.
-    func values(of key: String, for owners: [ConfigResource]) throws -> [String: String] {
-        var found: [String: String] = [:]
-        for part in Admin.parts(of: owners) {
-            let values: [String: String] = try admin { $0.configs(part, key: key, completion: $1) }
-            found.merge(values) { first, _ in first }
-        }
-        return found
     }
 }
 

@@ -2,7 +2,9 @@
 
 import Basics
 import Client
+package import CommandKit
 import Reactor
+import RecordCommands
 import WireProtocol
 
 package enum TopicCommand {

@@ -2,6 +2,7 @@
 
 import Basics
 import Client
+import CommandKit
 import WireProtocol
 
 /// Topics or partitions from arguments of the form `TOPIC[:PARTITION,…]`.
@@ -54,14 +55,5 @@ struct TopicScope {
             }
         }
         return Array(Set(found)).sorted()
-    }
-}
-
-extension Session {
-    /// Returns a topic. If it does not exist, the failure says how to create it.
-    func existingTopic(_ name: String) throws -> TopicInfo {
-        let found = result { $0.topic(name, completion: $1) }
-        if case .failure(.refused(.unknownTopicOrPartition, _)) = found { throw Failure.noTopic(name) }
-        return try value(found)
     }
 }

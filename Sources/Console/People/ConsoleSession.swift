@@ -1,5 +1,6 @@
 // One request on a thread of the console: finds out who asks, lets people log in and out, and calls the screen.
 
+import AdminClient
 import Basics
 import Bytes
 import Client

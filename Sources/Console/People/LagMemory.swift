@@ -1,5 +1,6 @@
 // Keeps the offsets of groups at earlier visits, to compute their rates.
 
+import AdminClient
 import Basics
 import Client
 import Reactor

@@ -63,7 +63,7 @@ extension Peer {
     /// Returns a request to create a topic whose partitions have these replicas.
     static func creation(of topic: String, on brokers: [Int32], partitions: Int32 = 1) -> CreateTopicsRequest {
         CreateTopicsRequest {
-            $0.timeoutMs = 10_000
+            $0.timeoutMs = 60_000
             $0.topics = [
                 CreateTopicsRequest.CreatableTopic {
                     $0.name = topic

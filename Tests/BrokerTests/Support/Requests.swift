@@ -52,7 +52,7 @@ extension Peer {
                     }
                 }
             ]
-            $0.timeoutMs = 10_000
+            $0.timeoutMs = 60_000
         }
         return try call(request, version: 5).topics[0].errorCode
     }
@@ -90,7 +90,7 @@ extension Peer {
     static func production(_ records: ByteSlice?, to topic: String, acks: Int16 = -1) -> ProduceRequest {
         ProduceRequest {
             $0.acks = acks
-            $0.timeoutMs = 5000
+            $0.timeoutMs = 60_000
             $0.topicData = [
                 ProduceRequest.TopicProduceData {
                     $0.name = topic

@@ -52,6 +52,8 @@ final class TestBroker {
         self.folder = folder
         cluster = settings["cluster.id"] ?? ""
         let node = try NodeConfiguration(values)
+        // The brokers of all tests share this process, and exceed the usual limit of 1,024 open files.
+        _ = Reactor.Process.raiseOpenFiles()
         real = try RealEnvironment.make(loopCount: 2, poolThreads: 2)
         real.start()
         let started = Inbox<String>()

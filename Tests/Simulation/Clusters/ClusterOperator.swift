@@ -2,6 +2,7 @@
 // records, changes settings, takes brokers out of the cluster and voters out of the quorum. One thing at a time; what got no
 // answer is asked for again, so that each is done by the end or was refused.
 
+import AdminClient
 import Basics
 import Client
 import Environment

@@ -7,6 +7,7 @@
 // D5   a leader gives no records to a reader that knows it in another epoch (KIP-320)
 // D6   a consumer does not stay with a former leader, which may fall behind as a follower (KIP-320)
 
+import AdminClient
 import Basics
 import Broker
 import Bytes

@@ -3,6 +3,7 @@
 // acknowledged record of the last topic is there at the end, no topic has a record of another, and what was under way for a
 // deleted one changes nothing in the folders of the next.
 
+import AdminClient
 import Basics
 import Broker
 import Bytes

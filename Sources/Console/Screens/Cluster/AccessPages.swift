@@ -1,6 +1,7 @@
 // Who may do what, and by which rule; users and their limits.
 
 import Access
+import AdminClient
 import Basics
 import Client
 import WireProtocol

@@ -1,5 +1,6 @@
 // The balance: the load of the brokers, and the plan of the active controller.
 
+import AdminClient
 import Balance
 import Basics
 import Client

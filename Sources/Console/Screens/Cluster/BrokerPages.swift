@@ -1,5 +1,6 @@
 // The brokers with their log directories and settings.
 
+import AdminClient
 import Basics
 import Client
 import Environment

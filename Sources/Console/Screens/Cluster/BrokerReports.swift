@@ -1,5 +1,6 @@
 // The log directories and metrics of all brokers, as they report them.
 
+import AdminClient
 import Basics
 import Client
 import Environment

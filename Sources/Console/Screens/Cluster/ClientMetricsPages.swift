@@ -1,5 +1,6 @@
 // The metrics that clients push (KIP-714): the last values of each client, and which metrics they are asked for.
 
+import AdminClient
 import Basics
 import Client
 import Environment

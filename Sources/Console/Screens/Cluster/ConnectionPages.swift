@@ -1,5 +1,6 @@
 // Who is connected to the brokers, and the end of a connection.
 
+import AdminClient
 import Basics
 import Client
 import Environment

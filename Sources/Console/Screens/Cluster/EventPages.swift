@@ -1,5 +1,6 @@
 // The recent changes of the cluster, from the metadata log.
 
+import AdminClient
 import Basics
 import Client
 

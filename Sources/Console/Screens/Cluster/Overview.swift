@@ -1,5 +1,6 @@
 // The first page: problems, charts, and groups that are behind. The number of its requests does not depend on that of topics.
 
+import AdminClient
 import Basics
 import Client
 import Environment

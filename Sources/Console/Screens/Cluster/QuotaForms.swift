@@ -1,5 +1,6 @@
 // Forms that set and delete the limits of clients.
 
+import AdminClient
 import Basics
 import Client
 import Security

@@ -1,6 +1,7 @@
 // The forms of access rules: the question what somebody may do, a new rule, and the end of one.
 
 import Access
+import AdminClient
 import Basics
 import Client
 

@@ -1,5 +1,6 @@
 // The settings of a topic or broker: those that somebody has changed first, each with its meaning and where it comes from.
 
+import AdminClient
 import Basics
 import Client
 import Configuration

@@ -1,5 +1,6 @@
 // Transactions: what is open, since when, and in which partitions readers of committed records wait for its end.
 
+import AdminClient
 import Basics
 import Client
 import Reactor

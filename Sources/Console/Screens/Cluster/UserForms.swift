@@ -1,5 +1,6 @@
 // The forms of users with passwords, and of the limits of clients.
 
+import AdminClient
 import Basics
 import Client
 import Security

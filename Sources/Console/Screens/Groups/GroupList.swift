@@ -1,5 +1,6 @@
 // The list of groups. Their lags are those that the brokers keep for their metrics, so that one request to each broker is enough.
 
+import AdminClient
 import Basics
 import Client
 import Environment

@@ -1,6 +1,7 @@
 // Moves the committed offsets of a group: first the choice, then what would change, then the change itself, which has exactly the
 // offsets that were shown. Only where the group has read beyond such an offset meanwhile, it stays: a step forward must not take it back.
 
+import AdminClient
 import Basics
 import Client
 import Environment

@@ -1,5 +1,6 @@
 // One group: why it is behind, its partitions, its members, and what has happened to it.
 
+import AdminClient
 import Basics
 import Client
 import Reactor

@@ -1,5 +1,6 @@
 // Why a group is behind, in a sentence, and what helps. The first cause that applies is the one that counts.
 
+import AdminClient
 import Basics
 import Client
 

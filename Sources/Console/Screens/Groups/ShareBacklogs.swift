@@ -1,6 +1,7 @@
 // What share groups have not finished, and their dead letters. No metric has these numbers, so each group is asked, as long as there
 // is time.
 
+import AdminClient
 import Basics
 import Client
 import Reactor

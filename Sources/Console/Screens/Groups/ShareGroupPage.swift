@@ -1,5 +1,6 @@
 // A share group: what its records wait for, which one holds up a partition, and where those are that it has given up.
 
+import AdminClient
 import Basics
 import Client
 

@@ -1,6 +1,7 @@
 // What a group page says of members that make no progress. The record at fault is known to their logs alone: a member may have fetched
 // many before it fails. So the page names where to look, and leaves it to people to name the record behind which the group goes on.
 
+import AdminClient
 import Basics
 import Client
 

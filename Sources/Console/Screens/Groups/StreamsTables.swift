@@ -1,5 +1,6 @@
 // What the page of a streams group has besides that of any group: the tasks of its members, and its topology.
 
+import AdminClient
 import Basics
 import Client
 

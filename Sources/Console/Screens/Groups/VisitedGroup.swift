@@ -1,5 +1,6 @@
 // A group with the connection to its coordinator, for the time of a request.
 
+import AdminClient
 import Basics
 import Client
 

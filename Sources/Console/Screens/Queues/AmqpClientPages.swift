@@ -1,5 +1,6 @@
 // The connections and channels of AMQP, and the end of a connection.
 
+import AdminClient
 import Basics
 import Client
 

@@ -1,5 +1,6 @@
 // The lists of the part Queues, and what they have in common.
 
+import AdminClient
 import Client
 
 enum AmqpTabs: String, CaseIterable {

@@ -1,5 +1,6 @@
 // What the management API of AMQP says, in the pieces from which its screens are built.
 
+import AdminClient
 import Basics
 import Bytes
 import Client

@@ -1,5 +1,6 @@
 // The bindings of a queue or an exchange, and the forms that add and remove one.
 
+import AdminClient
 import Bytes
 import Client
 

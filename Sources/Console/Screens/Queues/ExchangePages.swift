@@ -1,5 +1,6 @@
 // The exchanges of all virtual hosts, and one of them with its bindings.
 
+import AdminClient
 import Client
 
 enum ExchangePages {

@@ -1,5 +1,6 @@
 // The form that publishes a message: to an exchange, or through the default one to a queue.
 
+import AdminClient
 import Bytes
 import Client
 

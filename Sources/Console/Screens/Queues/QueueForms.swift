@@ -1,5 +1,6 @@
 // The forms that take messages from a queue: to look at them, to move them, or to delete them.
 
+import AdminClient
 import Basics
 import Bytes
 import Client

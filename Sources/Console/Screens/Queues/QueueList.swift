@@ -1,5 +1,6 @@
 // The queues of all virtual hosts, with their messages in the words of RabbitMQ's first page. The broker sorts and cuts the list.
 
+import AdminClient
 import Client
 
 enum QueueList {

@@ -1,5 +1,6 @@
 // One queue: its messages, who consumes them, where they come from, and what it was declared with.
 
+import AdminClient
 import Client
 
 enum QueuePage {

@@ -1,6 +1,7 @@
 // The queues whose topics a person may see: the list for those who may not ask the management API. Only the leaders of the queues
 // on the page are asked.
 
+import AdminClient
 import Basics
 import Client
 

@@ -1,5 +1,6 @@
 // The delayed records that wait for a topic, and a way to cancel one.
 
+import AdminClient
 import Basics
 import Client
 

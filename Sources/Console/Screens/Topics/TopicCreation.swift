@@ -1,5 +1,6 @@
 // The form that creates a topic.
 
+import AdminClient
 import Basics
 import Client
 

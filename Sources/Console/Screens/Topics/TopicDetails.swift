@@ -1,5 +1,6 @@
 // The partitions of a topic, who reads it, and its settings.
 
+import AdminClient
 import Basics
 import Client
 import Environment

@@ -1,5 +1,6 @@
 // What the list of topics and the head of a topic say of its records.
 
+import AdminClient
 import Basics
 import Client
 import Environment

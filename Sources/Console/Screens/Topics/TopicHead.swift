@@ -1,5 +1,6 @@
 // What the pages of one topic have in common: its name, and the way to the others.
 
+import AdminClient
 import Client
 
 enum TopicHead {

@@ -1,1 +1,1 @@
-../../../../Sources/Commands/Records/OffsetExpression.swift
+../../../../Sources/RecordCommands/Consume/OffsetExpression.swift

@@ -1,0 +1,32 @@
+# Runs the linters and both test levels for every pull request and every push to main.
+name: ci
+on:
+  push:
+    branches: [main]
+  pull_request:
+permissions:
+  contents: read
+concurrency:
+  group: ci-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+jobs:
+  test:
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    container:
+      image: swift:6.3-bookworm
+      # Tests mount file systems and create network namespaces. The init process reaps the brokers that they kill.
+      options: --privileged --init
+    steps:
+      - run: apt-get update && apt-get install --yes --no-install-recommends git make bzip2
+      - uses: actions/checkout@v4
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      # The object stores for the tiered storage tests come from conda-forge.
+      - uses: mamba-org/setup-micromamba@v2
+      - run: .ci/run
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: reports
+          path: .build/reports
+          include-hidden-files: true

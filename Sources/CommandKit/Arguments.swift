@@ -1,0 +1,176 @@
+// Parses a command line according to the spec of its command.
+
+import Basics
+
+/// An invalid command line: exit code 2.
+package struct UsageError: Error, CustomStringConvertible {
+    package let description: String
+
+    package init(description: String) { self.description = description }
+}
+
+/// The options and arguments of a command.
+package struct Arguments: Sendable {
+    package let command: CommandSpec
+    /// The names of the command and its subcommand, such as `topic create`.
+    package let path: [String]
+    package private(set) var positional: [String] = []
+    private var values: [(name: String, value: String)] = []
+    package private(set) var wantsHelp = false
+
+    package init(_ command: CommandSpec, path: [String], _ words: ArraySlice<String>) throws(UsageError) {
+        self.command = command
+        self.path = path
+        var rest = words
+        while let word = rest.popFirst() {
+            if word == "--" {
+                positional += rest
+                return
+            }
+            if word.hasPrefix("--") {
+                try parseLong(word, &rest)
+            } else if word.hasPrefix("-"), word != "-" {
+                try parseShort(word, &rest)
+            } else {
+                positional.append(word)
+            }
+        }
+    }
+
+    private mutating func parseLong(_ word: String, _ rest: inout ArraySlice<String>) throws(UsageError) {
+        let parts = word.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false).map(String.init)
+        let option = try find(parts[0])
+        if option.value == nil {
+            guard parts.count == 1 else { throw UsageError(description: "\(parts[0]) takes no value") }
+            record(option, "")
+        } else {
+            let text = parts.count == 2 ? parts[1] : try value(of: word, &rest)
+            // Kafka's tools have options whose names contain the unit.
+            record(option, parts[0].hasSuffix("-ms") && Int(text) != nil ? text + "ms" : text)
+        }
+    }
+
+    /// Parses `-n 5`, `-n5`, and combined switches such as `-qe`.
+    private mutating func parseShort(_ word: String, _ rest: inout ArraySlice<String>) throws(UsageError) {
+        var letters = word.dropFirst()
+        while let letter = letters.popFirst() {
+            let option = try find("-\(letter)")
+            if option.value == nil {
+                record(option, "")
+                continue
+            }
+            if letters.first == "=" { letters.removeFirst() }
+            record(option, letters.isEmpty ? try value(of: "-\(letter)", &rest) : String(letters))
+            return
+        }
+    }
+
+    private func find(_ name: String) throws(UsageError) -> OptionSpec {
+        if let option = command.option(name) { return option }
+        if let command = Arguments.kcatModes[name] {
+            throw UsageError(description: "unknown option \(name); martlet \(command) does what kcat does with it")
+        }
+        let known = command.allOptions.flatMap(\.names)
+        let hint = closest(to: name, known).map { "; did you mean \($0)?" } ?? ""
+        throw UsageError(description: "unknown option \(name)\(hint)")
+    }
+
+    /// Modes of kcat and the commands that replace them.
+    package static let kcatModes = ["-C": "consume", "-P": "produce", "-L": "topic list", "-Q": "offsets"]
+
+    private func value(of name: String, _ rest: inout ArraySlice<String>) throws(UsageError) -> String {
+        guard let value = rest.popFirst() else { throw UsageError(description: "\(name) needs a value") }
+        return value
+    }
+
+    private mutating func record(_ option: OptionSpec, _ value: String) {
+        if option.names.contains("--help") { wantsHelp = true }
+        values.append((option.names[0], value))
+    }
+
+    // MARK: Access
+
+    /// Whether the option was given. `name` is any of its names.
+    package func has(_ name: String) -> Bool { !all(name).isEmpty }
+
+    /// Whether a command that prints a plan must also carry it out.
+    package var isExecuted: Bool { has("--execute") && !has("--dry-run") }
+
+    /// The last value of an option.
+    package func value(_ name: String) -> String? { all(name).last }
+
+    /// All values of an option in order.
+    package func all(_ name: String) -> [String] {
+        guard let first = command.option(name)?.names[0] else { return [] }
+        return values.filter { $0.name == first }.map(\.value)
+    }
+
+    /// Returns the last value as a number in `range`.
+    package func int(_ name: String, in range: ClosedRange<Int>) throws(UsageError) -> Int? {
+        guard let text = value(name) else { return nil }
+        guard let number = Int(text), range.contains(number) else {
+            throw UsageError(description: "\(name) \(text): expected a number from \(range.lowerBound) to \(range.upperBound)")
+        }
+        return number
+    }
+
+    /// Returns the value of `--replication-factor`.
+    package func replicationFactor() throws(UsageError) -> Int16? {
+        try int("--replication-factor", in: 1...Int(Int16.max)).map { Int16(clamping: $0) }
+    }
+
+    /// Returns the last value as a duration.
+    package func duration(_ name: String) throws(UsageError) -> Duration? {
+        guard let text = value(name) else { return nil }
+        guard let duration = TimeExpression.duration(text) else {
+            throw UsageError(description: "\(name) \(text): expected a duration such as 500ms, 10s or 5m")
+        }
+        return duration
+    }
+
+    /// Returns the values of an option, which may have several with commas between them, in the spelling of `known`. The case of
+    /// letters does not matter, nor do dashes.
+    package func choices(_ name: String, of known: [String]) throws(UsageError) -> [String] {
+        func plain(_ text: some StringProtocol) -> String { text.lowercased().replacing("-", with: "") }
+        var found: [String] = []
+        for text in all(name).flatMap({ $0.split(separator: ",") }) {
+            guard let choice = known.first(where: { plain($0) == plain(text) }) else {
+                throw UsageError(description: "\(name) \(text): expected \(known.joined(separator: ", "))")
+            }
+            found.append(choice)
+        }
+        return found
+    }
+
+    /// Returns the topic names from the arguments and from `option`, without duplicates.
+    package func names(or option: String) throws(UsageError) -> [String] {
+        let names = positional + all(option)
+        guard !names.isEmpty else { throw UsageError(description: "expected the name of a topic") }
+        return names.enumerated().filter { names.firstIndex(of: $0.element) == $0.offset }.map(\.element)
+    }
+
+    /// Returns argument `index`. `name` is its name in the error message.
+    package func required(_ index: Int, _ name: String) throws(UsageError) -> String {
+        guard positional.indices.contains(index) else { throw UsageError(description: "\(name) is missing") }
+        return positional[index]
+    }
+
+    /// Returns the only argument.
+    package func only(_ name: String) throws(UsageError) -> String {
+        try requireAtMost(1)
+        return try required(0, name)
+    }
+
+    package func requireAtMost(_ count: Int) throws(UsageError) {
+        guard positional.count > count else { return }
+        throw UsageError(description: "unexpected argument '\(positional[count])'")
+    }
+}
+
+/// Returns the most similar of the known words, if there is a similar one.
+package func closest(to word: String, _ known: [String]) -> String? {
+    let limit = max(2, word.utf8.count / 3)
+    let scored = known.filter { $0.utf8.count > 2 }.map { (distance: editDistance(word, $0, limit: limit), word: $0) }
+    guard let best = scored.min(by: { $0.distance < $1.distance }), best.distance <= limit else { return nil }
+    return best.word
+}

@@ -1,0 +1,76 @@
+// Rows that a command prints as a table or as JSON. One list of columns has both.
+
+package import Basics
+package import Bytes
+
+package struct Listing<Row> {
+    package struct Column {
+        fileprivate var heading: String?
+        fileprivate var key: String?
+        fileprivate var value: (Row) -> Json = { _ in .null }
+        fileprivate var cell: ((Row) -> String)?
+
+        /// `cell` is for a table that shows other words than the value.
+        package static func both(_ heading: String, _ key: String, _ value: @escaping (Row) -> Json, cell: ((Row) -> String)? = nil)
+            -> Column
+        {
+            Column(heading: heading, key: key, value: value, cell: cell)
+        }
+
+        /// Milliseconds for programs, and a date for people.
+        package static func time(_ heading: String, _ key: String, _ time: @escaping (Row) -> Timestamp?) -> Column {
+            both(heading, key, { .optional(time($0)?.milliseconds) }, cell: { time($0).map(TimeExpression.text) ?? "-" })
+        }
+
+        package static func json(_ key: String, _ value: @escaping (Row) -> Json) -> Column { Column(key: key, value: value) }
+
+        package static func table(_ heading: String, _ cell: @escaping (Row) -> String) -> Column {
+            Column(heading: heading, cell: cell)
+        }
+    }
+
+    private let rows: [Row]
+    private let columns: [Column]
+
+    package init(_ rows: [Row], columns: [Column]) { (self.rows, self.columns) = (rows, columns) }
+    package init(_ rows: [Row], _ columns: Column...) { self.init(rows, columns: columns) }
+
+    /// An object for each row.
+    package var objects: [Json] {
+        rows.map { row in .object(columns.compactMap { column in column.key.map { ($0, column.value(row)) } }) }
+    }
+
+    package var table: TextTable {
+        let shown = columns.filter { $0.heading != nil }
+        var table = TextTable()
+        table.headings = shown.compactMap(\.heading)
+        table.rows = rows.map { row in shown.map { $0.cell?(row) ?? $0.value(row).cell } }
+        return table
+    }
+
+    /// Prints as `--output` and `--no-headers` ask. `document` puts the list into a greater JSON value.
+    package func print(_ arguments: Arguments, document: (Json) -> Json = { $0 }) throws {
+        if try arguments.wantsJson() { try document(.array(objects)).print() } else { try table.print(arguments) }
+    }
+}
+
+extension TextTable {
+    package func print(_ arguments: Arguments) throws {
+        try TextTable.printText(text(withHeadings: !arguments.has("--no-headers")))
+    }
+}
+
+extension Json {
+    package func print() throws { try TextTable.printText(text + "\n") }
+
+    package static func nodes(_ nodes: [NodeId]) -> Json { .array(nodes.map { .int($0.rawValue) }) }
+
+    package var cell: String {
+        switch self {
+        case .string(let text), .number(let text): text
+        case .array(let items) where !items.isEmpty: items.map(\.cell).joined(separator: ",")
+        case .null, .array: "-"
+        case .bool, .object: text
+        }
+    }
+}

@@ -1,0 +1,100 @@
+// Buffered output on standard output, and tables.
+
+import Basics
+package import Bytes
+import Environment
+package import Reactor
+
+/// Collects bytes and writes about `pieceSize` bytes at once. Owner: the main thread.
+package final class Output {
+    static let pieceSize = 256 << 10
+
+    private var writer = ByteWriter(capacity: Output.pieceSize + 4096)
+    private let stream: StandardStream
+    /// Called before the program exits because the reader has closed the pipe.
+    package var onBrokenPipe: () -> Void = {}
+
+    package init(_ stream: StandardStream = .output) { self.stream = stream }
+
+    package func write(_ slice: ByteSlice) throws {
+        if slice.count >= Output.pieceSize {
+            try flush()
+            return try put(slice)
+        }
+        writer.write(slice)
+        if writer.count >= Output.pieceSize { try flush() }
+    }
+
+    package func write(_ text: String) throws {
+        writer.write(utf8: text)
+        if writer.count >= Output.pieceSize { try flush() }
+    }
+
+    package func write(byte: UInt8) { writer.writeInteger(byte) }
+
+    package func write(bytes: [UInt8]) throws {
+        writer.write(bytes)
+        if writer.count >= Output.pieceSize { try flush() }
+    }
+
+    /// Writes the buffered bytes.
+    package func flush() throws {
+        guard writer.count > 0 else { return }
+        var fresh = ByteWriter(capacity: Output.pieceSize + 4096)
+        swap(&fresh, &writer)
+        try put(fresh.finishSlice())
+    }
+
+    /// Calls `body` and writes the buffered bytes, also if `body` fails: what was printed before the error belongs to it.
+    package func flushing<Value>(_ body: () throws -> Value) throws -> Value {
+        do {
+            let value = try body()
+            try flush()
+            return value
+        } catch {
+            try flush()
+            throw error
+        }
+    }
+
+    private func put(_ slice: ByteSlice) throws {
+        do {
+            try stream.write(slice)
+        } catch  where error.errno == StandardStream.brokenPipe {
+            // The reader, such as `head`, needs no more output.
+            onBrokenPipe()
+            Process.exit(0)
+        }
+    }
+}
+
+/// A table with aligned columns. Control characters in cells appear as escapes: the names of groups and clients could otherwise
+/// control the terminal.
+package struct TextTable {
+    package var headings: [String]
+    package var rows: [[String]] = []
+
+    package init(_ headings: String...) { self.headings = headings }
+
+    package func text(withHeadings: Bool) -> String {
+        let cells = rows.map { row in row.map(\.printable) }
+        let all = withHeadings ? [headings] + cells : cells
+        var widths = headings.map { _ in 0 }
+        for row in all { for (index, cell) in row.enumerated() { widths[index] = max(widths[index], cell.count) } }
+        var text = ""
+        for row in all {
+            let padded = row.enumerated().map { index, cell in
+                index == row.count - 1 ? cell : Help.padded(cell, widths[index])
+            }
+            text += padded.joined(separator: "  ") + "\n"
+        }
+        return text
+    }
+
+    /// Writes text to standard output.
+    package static func printText(_ text: String) throws {
+        let output = Output()
+        try output.write(text)
+        try output.flush()
+    }
+}

@@ -1,0 +1,29 @@
+// Passwords from files, since other users of the machine can see arguments.
+
+import Basics
+import Bytes
+import Environment
+import Reactor
+import Security
+
+package enum PasswordFile {
+    private static let limit = 64 << 10
+
+    /// 18 bytes are 24 characters of base64url, which need no quotes in a shell.
+    package static func newPassword() -> String {
+        Base64.encode(secretBytes(18)).replacing("+", with: "-").replacing("/", with: "_")
+    }
+
+    /// Returns the first line of the file at `path`; - is standard input.
+    package static func password(at path: String) throws -> String {
+        let content = try Failure.reading(path) { () throws(FileError) in
+            try InputFile.contents(of: path == "-" ? "/dev/stdin" : path, limit: limit)
+        }
+        guard let content else {
+            throw Failure("\(path) is larger than \(limit >> 10) KiB, so it cannot be the file of a password")
+        }
+        let line = try decodeText(content.array).prefix { !$0.isNewline }
+        guard !line.isEmpty else { throw Failure("\(path) has no password in its first line") }
+        return String(line)
+    }
+}

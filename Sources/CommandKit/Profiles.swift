@@ -1,0 +1,92 @@
+// Profiles: named sets of client properties in the user's configuration directory. Each profile is a properties file as Kafka's
+// tools read it, and only the user can read it. The file `current` has the name of the profile that commands use by default.
+
+import Basics
+import Bytes
+import Configuration
+import Environment
+import Reactor
+
+package struct Profiles {
+    private static let ending = ".properties"
+
+    private let folder: String
+
+    package init() throws(Failure) {
+        func variable(_ name: String) -> String? { Process.variables.first { $0.name == name && !$0.value.isEmpty }?.value }
+        guard let base = variable("XDG_CONFIG_HOME") ?? variable("HOME").map({ $0 + "/.config" }), base.hasPrefix("/") else {
+            throw Failure("profiles need a folder, and neither HOME nor XDG_CONFIG_HOME names one")
+        }
+        folder = base + "/martlet"
+    }
+
+    /// Throws if `name` could not be part of a path.
+    package static func check(_ name: String) throws(UsageError) {
+        let isFine =
+            !name.hasPrefix(".") && name.utf8.count <= 64
+            && name.unicodeScalars.allSatisfy { scalar in
+                scalar.isASCII
+                    && (scalar.properties.isAlphabetic || ("0"..."9").contains(scalar) || "._-".unicodeScalars.contains(scalar))
+            }
+        guard isFine, !name.isEmpty else {
+            throw UsageError(
+                description: "'\(name.printable)' cannot be the name of a profile; expected letters, digits, . _ and -")
+        }
+    }
+
+    package func path(of name: String) -> String { "\(folder)/profiles/\(name)\(Profiles.ending)" }
+
+    private var currentPath: String { folder + "/current" }
+
+    package var names: [String] {
+        let entries = (try? RealFileSystem().entries(folder + "/profiles")) ?? []
+        return entries.map(\.name).filter { $0.hasSuffix(Profiles.ending) }.map { String($0.dropLast(Profiles.ending.count)) }
+    }
+
+    /// The profile that commands use by default.
+    package var current: String? {
+        guard let content = try? InputFile.contents(of: currentPath, limit: 1 << 10) else { return nil }
+        let name = String(decoding: content.array, as: UTF8.self).split(whereSeparator: \.isWhitespace).first.map(String.init)
+        return name.flatMap { (try? Profiles.check($0)) == nil ? nil : $0 }
+    }
+
+    package func use(_ name: String?) throws {
+        if let name { return try PrivateFile.write(name + "\n", to: currentPath) }
+        if current != nil { try RealFileSystem().remove(currentPath) }
+    }
+
+    package func require(_ name: String) throws {
+        try Profiles.check(name)
+        guard !names.contains(name) else { return }
+        let known = names.isEmpty ? "there are none" : "there are " + names.joined(separator: ", ")
+        throw Failure("there is no profile \(name); \(known)", .notFound)
+    }
+
+    package func save(_ properties: [String: String], as name: String) throws {
+        let lines = properties.sorted { $0.key < $1.key }.map { "\($0.key)=\(Profiles.escaped($0.value))\n" }
+        try PrivateFile.write(lines.joined(), to: path(of: name))
+    }
+
+    package func remove(_ name: String) throws {
+        try require(name)
+        if current == name { try use(nil) }
+        try RealFileSystem().remove(path(of: name))
+    }
+
+    /// Returns a value with the escapes of a properties file, scalar by scalar: Swift takes a backslash and an accent behind it, or a
+    /// line end of Windows, for one character.
+    private static func escaped(_ text: String) -> String {
+        let last = text.unicodeScalars.count - 1
+        let parts = text.unicodeScalars.enumerated().map { index, scalar in
+            switch scalar {
+            case "\\": "\\\\"
+            case "\n": "\\n"
+            case "\r": "\\r"
+            case "\t": "\\t"
+            case " " where index == 0 || index == last: "\\u0020"
+            default: String(scalar)
+            }
+        }
+        return parts.joined()
+    }
+}

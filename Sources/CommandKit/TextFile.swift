@@ -1,0 +1,37 @@
+// Reads text files from the command line in the encodings of editors and spreadsheets.
+
+import Basics
+import Bytes
+import Reactor
+
+package enum TextFile {
+    private static let sizeMax = 256 << 20
+
+    /// Returns the text of a file, or of standard input for `-`.
+    package static func read(_ path: String) throws -> String {
+        guard let bytes = try InputFile.contents(of: path == "-" ? "/dev/stdin" : path, limit: sizeMax) else {
+            let most = ByteSize.text(Int64(clamping: sizeMax))
+            throw Failure("\(path): the file is larger than the limit of \(most)", .usage)
+        }
+        do {
+            return try decodeText(bytes.array)
+        } catch {
+            throw Failure("\(path): \(error)", .usage)
+        }
+    }
+}
+
+extension JsonValue {
+    /// Parses a JSON file.
+    package init(path: String) throws { try self.init(text: TextFile.read(path), path: path) }
+
+    /// Parses JSON text from the file `path`.
+    package init(text: String, path: String) throws {
+        do {
+            self = try JsonReader.read(ByteSlice(text.utf8))
+        } catch {
+            let line = text.utf8.prefix(error.position).count { $0 == 0x0a } + 1
+            throw Failure("\(path), line \(line): invalid JSON: \(error.reason)", .usage)
+        }
+    }
+}

@@ -1,0 +1,66 @@
+// The message that ends a command: the cause, and what mends it.
+
+import Basics
+import Client
+import CommandKit
+import Configuration
+import Environment
+import Security
+import WireProtocol
+
+struct Advice {
+    private let arguments: Arguments
+
+    init(_ arguments: Arguments) { self.arguments = arguments }
+
+    func text(of error: any Error) -> String {
+        let failure = error as? Failure
+        guard let cause = failure?.cause ?? error as? ClientError else { return "\(error)" }
+        let properties = (try? arguments.properties()) ?? [:]
+        if case .refused(let code, let text) = cause, let missing = MissingRight(code, text, arguments) {
+            return missing.text(for: SecurityProperties.user(properties), code)
+        }
+        let remedy = remedy(for: cause, "\(error)", properties) ?? failure?.remedy
+        return "\(error)" + (remedy.map { "; \($0)" } ?? "")
+    }
+
+    private func remedy(for cause: ClientError, _ text: String, _ properties: [String: String]) -> String? {
+        if let error = cause.connectionError {
+            let bootstrap = (try? arguments.bootstrap(properties)) ?? []
+            return ConnectionAdvice(properties, bootstrap: bootstrap).remedy(for: error)
+        }
+        guard case .refused(let code, _) = cause else { return nil }
+        let similar: String? =
+            switch code {
+            case .unknownTopicOrPartition: similarName(in: text) { try $0.topicNames() }
+            case .groupIdNotFound: similarName(in: text) { try $0.allGroups() }
+            case .invalidConfig: similarSetting(in: text)
+            default: nil
+            }
+        return similar.map { "did you mean \($0.printable)?" }
+    }
+
+    /// Returns the name in the cluster that is most similar to the one that `text` calls unknown.
+    private func similarName(in text: String, _ names: (Session) throws -> [String]) -> String? {
+        guard let session = try? Session(arguments, isForAdvice: true), let known = try? names(session),
+            let wrong = arguments.resourceNames.first(where: { text.contains($0) && !known.contains($0) })
+        else { return nil }
+        return closest(to: wrong, known)
+    }
+
+    private func similarSetting(in text: String) -> String? {
+        let tables: [String: KeyTable] = ["topic": .topic, "group": .group, "cluster": .broker]
+        guard let table = arguments.path.first.flatMap({ tables[$0] }) else { return nil }
+        let words = (arguments.positional + arguments.all("--config")).filter { $0.contains("=") }.map(Arguments.key)
+        guard let wrong = words.first(where: { table[$0] == nil && text.contains($0) }) else { return nil }
+        return closest(to: wrong, table.keys.map(\.name))
+    }
+}
+
+extension Arguments {
+    /// Words that may name topics, groups or transactional ids, without their partitions.
+    var resourceNames: [String] {
+        let options = ["--topic", "--group", "--transactional-id"].flatMap(all)
+        return (positional + options).map { String($0.prefix { $0 != ":" }) }.filter { !$0.isEmpty }
+    }
+}

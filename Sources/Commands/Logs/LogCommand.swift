@@ -1,0 +1,188 @@
+// `martlet log verify` and `martlet log repair`: check log directories and repair damaged ones.
+//
+// Both commands lock the log directory, so that no broker changes it meanwhile. `verify --online` takes no lock and only reads.
+
+import Basics
+import Bytes
+package import CommandKit
+import Environment
+import Log
+import Reactor
+
+package enum LogCommand {
+    package static let spec = CommandSpec(
+        name: "log", summary: "Verify and repair log directories.",
+        subcommands: [verify, LogRepairCommand.spec], isClient: false)
+
+    private static let verify = CommandSpec(
+        name: "verify", summary: "Check every batch, index and checkpoint of log directories, partitions or segments.",
+        arguments: "DIR|FILE…",
+        details:
+            "Prints file, position and meaning of each problem. The exit code is 1 if there are problems.",
+        options: [
+            CommandSpec.outputOption,
+            OptionSpec("--online", "Check while a broker runs: take no lock, and print only certain problems."),
+        ],
+        examples: [
+            ("martlet log verify data", "check a log directory of a stopped broker"),
+            ("martlet log verify --online data -o json", "check during operation, with JSON output"),
+            ("martlet log verify data/logs-0/00000000000000000000.log", "check one segment with its indexes"),
+        ],
+        isClient: false, runForCode: runVerify)
+
+    @Sendable private static func runVerify(_ arguments: Arguments) throws -> Int32 {
+        guard !arguments.positional.isEmpty else { throw UsageError(description: "DIR is missing") }
+        var check = LogVerify(json: try arguments.wantsJson(), isOnline: arguments.has("--online"))
+        try check.output.flushing { for path in arguments.positional { try check.run(LogTarget.trimmed(path)) } }
+        return check.finish(isQuiet: arguments.has("-q"))
+    }
+}
+
+/// The kind of a path on the command line.
+enum LogTarget {
+    case folder
+    case partition
+    case segment(directory: String, base: Offset)
+
+    /// Removes slashes at the end.
+    static func trimmed(_ path: String) -> String {
+        var path = path
+        while path.count > 1, path.hasSuffix("/") { path.removeLast() }
+        return path
+    }
+
+    init(_ path: String, _ files: RealFileSystem) throws {
+        guard let attributes = try files.attributes(path) else {
+            throw Failure("\(path): the file or directory does not exist", .notFound)
+        }
+        guard !attributes.isDirectory else {
+            let entries = try files.entries(path)
+            self = entries.contains { SegmentFiles.parse($0.name)?.kind == .log } ? .partition : .folder
+            return
+        }
+        let parts = path.split(separator: "/", omittingEmptySubsequences: false)
+        guard let name = parts.last, let base = SegmentFiles.parse(String(name))?.base else {
+            throw UsageError(description: "\(path) is not the name of a log file: expected 20 digits and an extension such as .log")
+        }
+        self = .segment(directory: parts.count > 1 ? parts.dropLast().joined(separator: "/") : ".", base: base)
+    }
+
+    /// Locks the log directory, if the path belongs to one.
+    static func lock(_ folder: String, _ files: RealFileSystem) throws -> (any FileLock)? {
+        guard try files.attributes(folder + "/" + LogFolder.lockName) != nil else { return nil }
+        do throws(FileError) {
+            return try files.lock(folder + "/" + LogFolder.lockName)
+        } catch {
+            if error.kind == .readOnly {
+                Diagnostics.print(
+                    "martlet log: \(folder) is read-only and was not locked; use --online if a broker on another machine uses it")
+                return nil
+            }
+            guard error.kind == .locked else { throw error }
+            throw Failure("\(folder) is used by a broker; stop the broker first, or use verify --online")
+        }
+    }
+
+    /// Returns the parent directory.
+    static func parent(_ path: String) -> String {
+        guard let slash = path.lastIndex(of: "/") else { return "." }
+        return slash == path.startIndex ? "/" : String(path[..<slash])
+    }
+}
+
+/// Checks paths and prints the problems.
+struct LogVerify {
+    let json: Bool
+    let isOnline: Bool
+    let output = Output()
+    private let files = RealFileSystem()
+    private var problems = 0
+    private var logs = 0
+    private var total = LogReport()
+
+    init(json: Bool, isOnline: Bool) {
+        self.json = json
+        self.isOnline = isOnline
+    }
+
+    mutating func run(_ path: String) throws {
+        switch try LogTarget(path, files) {
+        case .folder:
+            let lock = isOnline ? nil : try LogTarget.lock(path, files)
+            let folder = try FolderCheck(path, files, isOnline: isOnline)
+            let partitions = try folder.partitions()
+            if partitions.isEmpty, try files.attributes(path + "/meta.properties") == nil {
+                throw Failure("\(path) is neither a log directory nor a partition directory")
+            }
+            try show(folder.findings)
+            for partition in partitions {
+                // A running broker may have deleted the partition meanwhile.
+                guard try !isOnline || files.attributes(folder.directory(of: partition)) != nil else { continue }
+                try add(try folder.check(partition))
+            }
+            withExtendedLifetime(lock) {}
+        case .partition: try check(path, nil)
+        case .segment(let directory, let base): try check(directory, base)
+        }
+    }
+
+    private mutating func check(_ directory: String, _ base: Offset?) throws {
+        let parent = LogTarget.parent(directory)
+        let lock = isOnline ? nil : try LogTarget.lock(parent, files)
+        let folder = try FolderCheck(parent, files, isOnline: isOnline)
+        let name = directory.split(separator: "/").last.map(String.init) ?? ""
+        try add(try folder.report(on: directory, LogFolder.partition(named: name), only: base))
+        withExtendedLifetime(lock) {}
+    }
+
+    private mutating func add(_ report: LogReport) throws {
+        logs += 1
+        total.segments += report.segments
+        total.batches += report.batches
+        total.records += report.records
+        total.bytes += report.bytes
+        try show(report.findings)
+    }
+
+    private mutating func show(_ findings: [LogFinding]) throws {
+        for finding in findings {
+            problems += 1
+            try output.write((json ? finding.json.text : finding.line) + "\n")
+        }
+    }
+
+    /// Prints a summary and returns the exit code.
+    func finish(isQuiet: Bool) -> Int32 {
+        if !isQuiet {
+            Diagnostics.print(
+                "martlet log verify: \(logs) logs, \(total.segments) segments, \(total.batches) batches,"
+                    + " \(total.records) records, \(total.bytes) bytes: \(problems) problems")
+        }
+        return problems == 0 ? 0 : Failure.Code.failure.rawValue
+    }
+}
+
+extension LogFinding {
+    /// `FILE:POSITION: kind: text`, and the number of good records after it.
+    var line: String {
+        let place = position.map { "\(path):\($0)" } ?? path
+        let rest = damage == nil ? "" : "; the log has \(batchesAfter) good batches with \(recordsAfter) records after it"
+        return "\(place): \(kind.rawValue): \(text)\(rest)"
+    }
+
+    var json: Json {
+        var fields: [(String, Json)] = [
+            ("kind", .string(kind.rawValue)), ("file", .string(path)), ("position", position.map { .int($0) } ?? .null),
+            ("offset", offset.map { .int($0.rawValue) } ?? .null), ("meaning", .string(text)),
+        ]
+        if let damage {
+            let isOpen = damage.offsets.upperBound.rawValue == .max
+            fields += [
+                ("bytes", .int(damage.bytes.count)),
+                ("lastOffset", isOpen ? .null : .int(damage.offsets.upperBound.rawValue - 1)),
+                ("batchesBehind", .int(batchesAfter)), ("recordsBehind", .int(recordsAfter)),
+            ]
+        }
+        return .object(fields)
+    }
+}

@@ -1,0 +1,141 @@
+// Splits a stream of bytes or text into lines. The lines are slices of the block that was read.
+
+import Basics
+package import Bytes
+import CommandKit
+import Environment
+package import Reactor
+
+/// The source of the input.
+package enum InputSource {
+    case input
+    case file(InputFile)
+
+    /// Reads at least one byte. Returns 0 at the end.
+    func read(into memory: Memory, at offset: Int) throws -> Int {
+        switch self {
+        case .input: try StandardStream.input.read(into: memory, at: offset)
+        case .file(let file): try file.read(into: memory, at: offset)
+        }
+    }
+}
+
+/// A stream of bytes or text. Text loses its byte order mark, and UTF-16 becomes UTF-8. The reader validates UTF-8 for each line,
+/// so that the lines before an invalid one can be used.
+struct InputBytes {
+    private let source: InputSource
+    private let isText: Bool
+    private var hasBegun = false
+    private var isAtEnd = false
+    /// Set for UTF-16.
+    private var decoder: TextDecoder?
+    /// Converted text that was not returned yet.
+    private var converted: ArraySlice<UInt8> = []
+
+    init(_ source: InputSource, isText: Bool) {
+        self.source = source
+        self.isText = isText
+    }
+
+    /// Reads at least one byte. Returns 0 at the end.
+    mutating func read(into memory: Memory, at offset: Int) throws -> Int {
+        guard isText else { return try source.read(into: memory, at: offset) }
+        if !hasBegun { try begin() }
+        while converted.isEmpty {
+            guard !isAtEnd else { return 0 }
+            guard decoder != nil else { return try source.read(into: memory, at: offset) }
+            let piece = try nextPiece()
+            converted = try decoder?.decode(piece, isLast: isAtEnd)[...] ?? []
+        }
+        let part = converted.prefix(memory.capacity - offset)
+        memory.copy(ByteSlice(part), to: offset)
+        converted = converted.dropFirst(part.count)
+        return part.count
+    }
+
+    private mutating func nextPiece() throws -> [UInt8] {
+        let memory = Memory(capacity: 64 << 10)
+        let count = try source.read(into: memory, at: 0)
+        isAtEnd = count == 0
+        return ByteSlice(memory, offset: 0, count: count).array
+    }
+
+    /// Detects the encoding from the first four bytes.
+    private mutating func begin() throws {
+        hasBegun = true
+        var head: [UInt8] = []
+        while head.count < 4, !isAtEnd { head += try nextPiece() }
+        var decoder = TextDecoder()
+        do throws(TextEncodingError) {
+            let text = try decoder.decode(head, isLast: isAtEnd)
+            if decoder.isConverted {
+                self.decoder = decoder
+                converted = text[...]
+                return
+            }
+        } catch {
+            guard case .notUtf8 = error.reason else { throw error }
+        }
+        converted = head.starts(with: [0xef, 0xbb, 0xbf]) ? head[3...] : head[...]
+    }
+}
+
+/// Splits a stream into lines, block by block.
+package struct LineBlocks {
+    static let blockSize = 1 << 20
+
+    private let separator: UInt8
+    private var bytes: InputBytes
+    private var rest = ByteSlice.empty
+    private var isAtEnd = false
+    /// The last line had no line end. Its writer may have been stopped in the middle.
+    private(set) var endsWithoutLineEnd = false
+
+    package init(_ source: InputSource, isText: Bool = false, separator: UInt8 = 10) {
+        bytes = InputBytes(source, isText: isText)
+        self.separator = separator
+    }
+
+    /// Returns the lines of the next block without their line ends, or nil at the end of the stream. The last line may lack a
+    /// line end.
+    package mutating func next() throws -> [ByteSlice]? {
+        guard !isAtEnd else { return nil }
+        var memory = Memory(capacity: max(LineBlocks.blockSize, rest.count * 2))
+        memory.copy(rest, to: 0)
+        var count = rest.count
+        var searched = count
+        while true {
+            let added = try bytes.read(into: memory, at: count)
+            count += added
+            let block = ByteSlice(memory, offset: 0, count: count)
+            if added == 0 {
+                isAtEnd = true
+                rest = .empty
+                let (lines, used) = cut(block)
+                endsWithoutLineEnd = used < block.count
+                return block.isEmpty ? nil : lines + (endsWithoutLineEnd ? [block.dropFirst(used)] : [])
+            }
+            // Complete lines are returned at once, since a terminal or a pipe may deliver the next ones much later.
+            guard block.firstIndex(of: separator, from: searched) != nil else {
+                searched = count
+                guard count <= RecordMaker.sizeMax else { throw Failure("the record is larger than 1 GiB") }
+                if count == memory.capacity { memory = memory.doubled() }
+                continue
+            }
+            let (lines, used) = cut(block)
+            rest = block.dropFirst(used)
+            return lines
+        }
+    }
+
+    private func cut(_ block: ByteSlice) -> (lines: [ByteSlice], used: Int) {
+        var lines: [ByteSlice] = []
+        lines.reserveCapacity(block.count / 64)
+        var start = 0
+        while start < block.count, let end = block.firstIndex(of: separator, from: start) {
+            lines.append(block[start..<end])
+            start = end + 1
+        }
+        return (lines, start)
+    }
+}

@@ -1,0 +1,54 @@
+// Request and response headers. Every version of the request header begins with the same eight bytes, from which the version of
+// the header follows.
+
+package import Bytes
+
+extension ApiKey {
+    /// The header version of a request: 2 for flexible versions, 1 before (KIP-482).
+    package func requestHeaderVersion(_ version: Int16) -> Int16 { version >= flexibleFrom ? 2 : 1 }
+
+    /// The header version of a response: 1 for flexible versions, 0 before. ApiVersions always has 0, so that every client can
+    /// read its response (KIP-511).
+    package func responseHeaderVersion(_ version: Int16) -> Int16 {
+        self != .apiVersions && version >= flexibleFrom ? 1 : 0
+    }
+}
+
+extension RequestHeader {
+    /// Reads the header of a request frame (without its length).
+    ///
+    /// Throws `invalidValue` for an unknown API key. An unknown version of the API is no error here: the header is read as that
+    /// of the nearest known version, so that ApiVersions gets a response.
+    package init(from reader: inout ByteReader) throws(DecodeError) {
+        var probe = reader
+        let number = try probe.readInteger(Int16.self, "RequestApiKey")
+        let version = try probe.readInteger(Int16.self, "RequestApiVersion")
+        guard let key = ApiKey(rawValue: number) else {
+            throw reader.failure(.invalidValue("api key \(number)"), "RequestApiKey")
+        }
+        try self.init(from: &reader, version: key.requestHeaderVersion(version))
+    }
+
+    /// Reads the same header. Most requests of a connection have the client id of the last one, whose text is not made again.
+    package init(from reader: inout ByteReader, lastClientId: String?) throws(DecodeError) {
+        // API key, version and correlation id have 8 bytes, the length of the client id 2.
+        let start = reader.position + 10
+        guard let lastClientId, reader.remaining >= 10, let key = ApiKey(rawValue: reader.bytes.load(Int16.self, at: start - 10)),
+            case let length = Int(reader.bytes.load(Int16.self, at: start - 2)), length >= 0, length <= reader.remaining - 10,
+            reader.bytes[start..<start + length].isText(lastClientId)
+        else {
+            try self.init(from: &reader)
+            return
+        }
+        self.init()
+        requestApiKey = key.rawValue
+        requestApiVersion = reader.bytes.load(Int16.self, at: start - 8)
+        correlationId = reader.bytes.load(Int32.self, at: start - 6)
+        clientId = lastClientId
+        reader.skip(to: start + length)
+        if key.requestHeaderVersion(requestApiVersion) >= 2 { unknownTags = try reader.readUnknownTags() }
+    }
+
+    /// The API of the request; nil if it is unknown.
+    package var apiKey: ApiKey? { ApiKey(rawValue: requestApiKey) }
+}

@@ -1,0 +1,187 @@
+// Reads the strings, bytes, structs and arrays of the protocol. Each length is compared with the remaining bytes before memory is
+// allocated. The memory of arrays counts against the reader's budget, so that a frame cannot take much more memory than its size.
+
+package import Bytes
+
+/// The greatest length of a string, in UTF-8 bytes.
+let stringBytesMax = Int(Int16.max)
+
+extension ByteReader {
+    @inline(never)
+    package mutating func readBool(_ field: StaticString) throws(DecodeError) -> Bool {
+        try readInteger(UInt8.self, field) != 0
+    }
+
+    /// Calls `readInteger`, which is inlined elsewhere: rare messages need less code.
+    @inline(never)
+    package mutating func readCalled<Value: FixedWidthInteger & BitwiseCopyable>(
+        _ type: Value.Type, _ field: StaticString
+    ) throws(DecodeError) -> Value {
+        try readInteger(type, field)
+    }
+
+    /// A length of 4 bytes, or as a varint plus one in flexible versions; nil for null.
+    @inline(never)
+    private mutating func readLength(_ flexible: Bool, _ field: StaticString) throws(DecodeError) -> Int? {
+        if flexible {
+            let raw = try readUnsignedVarint(field)
+            return raw == 0 ? nil : Int(raw) - 1
+        }
+        let length = Int(try readInteger(Int32.self, field))
+        if length >= 0 { return length }
+        guard length == -1 else { throw failure(.negativeLength(length), field) }
+        return nil
+    }
+
+    /// Reads the length of a string: 2 bytes, or a varint in flexible versions.
+    @inline(never)
+    private mutating func readTextLength(_ flexible: Bool, _ field: StaticString) throws(DecodeError) -> Int? {
+        if flexible {
+            guard let length = try readLength(true, field) else { return nil }
+            guard length <= stringBytesMax else { throw failure(.lengthTooLarge(length), field) }
+            return length
+        }
+        let length = Int(try readInteger(Int16.self, field))
+        if length >= 0 { return length }
+        guard length == -1 else { throw failure(.negativeLength(length), field) }
+        return nil
+    }
+
+    @inline(never)
+    private func refuseNull(_ field: StaticString) -> DecodeError { failure(.unexpectedNull, field) }
+
+    @inline(never)
+    package mutating func readNullableString(
+        _ flexible: Bool, _ field: StaticString, nullable: Bool = true
+    ) throws(DecodeError) -> String? {
+        if let length = try readTextLength(flexible, field) { return try readText(length, field) }
+        guard nullable else { throw refuseNull(field) }
+        return nil
+    }
+
+    @inline(never)
+    package mutating func readString(_ flexible: Bool, _ field: StaticString) throws(DecodeError) -> String {
+        guard let length = try readTextLength(flexible, field) else { throw refuseNull(field) }
+        return try readText(length, field)
+    }
+
+    @inline(never)
+    package mutating func readNullableBytes(
+        _ flexible: Bool, _ field: StaticString, nullable: Bool = true
+    ) throws(DecodeError) -> ByteSlice? {
+        if let length = try readLength(flexible, field) { return try readSlice(length, field) }
+        guard nullable else { throw refuseNull(field) }
+        return nil
+    }
+
+    @inline(never)
+    package mutating func readBytes(_ flexible: Bool, _ field: StaticString) throws(DecodeError) -> ByteSlice {
+        guard let length = try readLength(flexible, field) else { throw refuseNull(field) }
+        return try readSlice(length, field)
+    }
+
+    @inline(never)
+    package mutating func readRecords(_ flexible: Bool, _ field: StaticString) throws(DecodeError) -> RecordsField {
+        guard let length = try readLength(flexible, field) else { return .none }
+        return .bytes(try readSlice(length, field))
+    }
+
+    /// The count of an array whose elements take at least `minimum` bytes here and `stride` bytes in memory.
+    @inline(never)
+    private mutating func readCount(
+        _ flexible: Bool, minimum: Int, stride: Int, _ field: StaticString
+    ) throws(DecodeError) -> Int? {
+        guard let count = try readLength(flexible, field) else { return nil }
+        guard count <= remaining / minimum else { throw failure(.lengthTooLarge(count), field) }
+        try charge(count, stride: stride, field)
+        return count
+    }
+
+    package mutating func readNullableArray<Element: WireValue>(
+        _ type: Element.Type, _ flexible: Bool, _ field: StaticString, nullable: Bool = true
+    ) throws(DecodeError) -> [Element]? {
+        let stride = MemoryLayout<Element>.stride
+        guard let count = try readCount(flexible, minimum: Element.minimumSize, stride: stride, field) else {
+            guard nullable else { throw refuseNull(field) }
+            return nil
+        }
+        var elements: [Element] = []
+        elements.reserveCapacity(count)
+        for index in 0..<count {
+            do throws(DecodeError) {
+                elements.append(try Element.read(&self, flexible, field))
+            } catch {
+                throw error.at(index)
+            }
+        }
+        return elements
+    }
+
+    package mutating func readArray<Element: WireValue>(
+        _ type: Element.Type, _ flexible: Bool, _ field: StaticString
+    ) throws(DecodeError) -> [Element] {
+        guard let elements = try readNullableArray(type, flexible, field) else { throw refuseNull(field) }
+        return elements
+    }
+
+    package mutating func readNullableStructs<Element: WireStruct>(
+        _ type: Element.Type, _ version: Int16, _ flexible: Bool, minimum: Int, _ field: StaticString,
+        nullable: Bool = true
+    ) throws(DecodeError) -> [Element]? {
+        let stride = MemoryLayout<Element>.stride
+        guard let count = try readCount(flexible, minimum: minimum, stride: stride, field) else {
+            guard nullable else { throw refuseNull(field) }
+            return nil
+        }
+        var elements: [Element] = []
+        elements.reserveCapacity(count)
+        for index in 0..<count {
+            do throws(DecodeError) {
+                elements.append(try Element(from: &self, version: version))
+            } catch {
+                throw error.within(field, index)
+            }
+        }
+        return elements
+    }
+
+    package mutating func readStructs<Element: WireStruct>(
+        _ type: Element.Type, _ version: Int16, _ flexible: Bool, minimum: Int, _ field: StaticString
+    ) throws(DecodeError) -> [Element] {
+        let elements = try readNullableStructs(type, version, flexible, minimum: minimum, field)
+        guard let elements else { throw refuseNull(field) }
+        return elements
+    }
+
+    package mutating func readStruct<Value: WireStruct>(
+        _ type: Value.Type, _ version: Int16, _ field: StaticString
+    ) throws(DecodeError) -> Value {
+        do throws(DecodeError) {
+            return try Value(from: &self, version: version)
+        } catch {
+            throw error.within(field, nil)
+        }
+    }
+
+    /// Reads a struct after a byte that says whether it is null: below 0, or 0 in a tagged field (KIP-893).
+    package mutating func readNullableStruct<Value: WireStruct>(
+        _ type: Value.Type, _ version: Int16, _ field: StaticString, nullable: Bool = true, isTagged: Bool = false
+    ) throws(DecodeError) -> Value? {
+        // A field that cannot be null has no such byte.
+        guard nullable else { return try readStruct(type, version, field) }
+        if try readInteger(Int8.self, field) < (isTagged ? 1 : 0) { return nil }
+        return try readStruct(type, version, field)
+    }
+}
+
+extension DecodeError {
+    /// Returns the error with the index of the array element in its path.
+    @inline(never)
+    func at(_ index: Int) -> DecodeError { DecodeError(reason, position: position, path: "\(path)[\(index)]") }
+
+    /// Returns the error with the struct `field`, or its element at `index`, in its path. Not inlined, since errors are rare.
+    @inline(never)
+    func within(_ field: StaticString, _ index: Int?) -> DecodeError {
+        within(index.map { "\(field)[\($0)]" } ?? "\(field)")
+    }
+}

@@ -1,0 +1,114 @@
+// Writes the strings, bytes, structs and arrays of the protocol. `nullable` is false in versions in which the field cannot be null:
+// nil is written as an empty value there, so that no frame is malformed. `unsupportedField` finds such values before.
+
+package import Bytes
+
+extension ByteWriter {
+    @inline(never)
+    package mutating func writeBool(_ value: Bool) { writeInteger(value ? UInt8(1) : 0) }
+
+    /// Calls `writeInteger`, which is inlined elsewhere: rare messages need less code.
+    @inline(never)
+    package mutating func writeCalled(_ value: some FixedWidthInteger & BitwiseCopyable) { writeInteger(value) }
+
+    /// A length of 4 bytes, or as a varint plus one in flexible versions; -1 for null.
+    @inline(never)
+    mutating func writeLength(_ length: Int, _ flexible: Bool) {
+        if flexible {
+            writeUnsignedVarint(UInt32(truncatingIfNeeded: length + 1))
+        } else {
+            writeInteger(Int32(truncatingIfNeeded: length))
+        }
+    }
+
+    @inline(never)
+    package mutating func writeString(_ value: String, _ flexible: Bool) {
+        let text = WireSize.bounded(value)
+        let length = text.utf8.count
+        if flexible {
+            writeUnsignedVarint(UInt32(truncatingIfNeeded: length + 1))
+        } else {
+            writeInteger(Int16(truncatingIfNeeded: length))
+        }
+        write(utf8: text)
+    }
+
+    @inline(never)
+    package mutating func writeNullableString(_ value: String?, _ flexible: Bool, nullable: Bool = true) {
+        if let value { return writeString(value, flexible) }
+        guard nullable else { return writeString("", flexible) }
+        if flexible {
+            writeInteger(UInt8(0))
+        } else {
+            writeInteger(Int16(-1))
+        }
+    }
+
+    @inline(never)
+    package mutating func writeBytes(_ value: ByteSlice, _ flexible: Bool) {
+        writeLength(value.count, flexible)
+        splice(value)
+    }
+
+    @inline(never)
+    package mutating func writeNullableBytes(_ value: ByteSlice?, _ flexible: Bool, nullable: Bool = true) {
+        if let value { return writeBytes(value, flexible) }
+        writeLength(nullable ? -1 : 0, flexible)
+    }
+
+    @inline(never)
+    package mutating func writeRecords(_ value: RecordsField, _ flexible: Bool) {
+        switch value {
+        case .none: writeLength(-1, flexible)
+        case .bytes(let slice):
+            writeLength(slice.count, flexible)
+            splice(slice)
+        case .pieces(let pieces):
+            writeLength(value.count, flexible)
+            for piece in pieces {
+                switch piece {
+                case .bytes(let slice): splice(slice)
+                case .file(let region): splice(region)
+                }
+            }
+        }
+    }
+
+    package mutating func writeArray<Element: WireValue>(_ elements: [Element], _ flexible: Bool) {
+        writeLength(elements.count, flexible)
+        for element in elements { element.write(&self, flexible) }
+    }
+
+    package mutating func writeNullableArray<Element: WireValue>(
+        _ elements: [Element]?, _ flexible: Bool, nullable: Bool = true
+    ) {
+        if let elements { return writeArray(elements, flexible) }
+        writeLength(nullable ? -1 : 0, flexible)
+    }
+
+    package mutating func writeStructs<Element: WireStruct>(_ elements: [Element], _ version: Int16, _ flexible: Bool) {
+        writeLength(elements.count, flexible)
+        // A span, since an iterator copies each element.
+        let span = elements.span
+        for index in span.indices { span[index].write(to: &self, version: version) }
+    }
+
+    package mutating func writeNullableStructs<Element: WireStruct>(
+        _ elements: [Element]?, _ version: Int16, _ flexible: Bool, nullable: Bool = true
+    ) {
+        if let elements { return writeStructs(elements, version, flexible) }
+        writeLength(nullable ? -1 : 0, flexible)
+    }
+
+    /// Writes a struct after a byte that says whether it is null: -1, or 0 in a tagged field (KIP-893).
+    package mutating func writeNullableStruct<Value: WireStruct>(
+        _ value: Value?, _ version: Int16, nullable: Bool = true, isTagged: Bool = false
+    ) {
+        if nullable { writeInteger(value != nil ? Int8(1) : isTagged ? 0 : -1) }
+        if let value {
+            value.write(to: &self, version: version)
+        } else if !nullable {
+            Value().write(to: &self, version: version)
+        }
+    }
+}

@@ -1,0 +1,80 @@
+// Reads, writes, measures, dumps and compares the structs of rare messages. Their generated code names each field once, in `walk`,
+// and a visitor does the work. That costs a call for each field, but much less machine code and compile time than the separate
+// functions that frequent messages have.
+
+package import Bytes
+
+/// Handles each field of a struct, in the order of the protocol.
+///
+/// `flexible`: lengths are varints (KIP-482). `nullable` is false in versions in which the field cannot be null.
+package protocol FieldVisitor: ~Copyable {
+    mutating func value<Value: WireValue>(_ value: inout Value, _ flexible: Bool, _ field: StaticString)
+    mutating func nullableValue<Value: NullableWireValue>(
+        _ value: inout Value?, _ flexible: Bool, _ nullable: Bool, _ field: StaticString)
+    mutating func structure<Value: WireStruct>(_ value: inout Value, _ field: StaticString)
+    mutating func nullableStructure<Value: WireStruct>(_ value: inout Value?, _ nullable: Bool, _ field: StaticString)
+    /// `minimum`: the least number of bytes of an element.
+    mutating func structures<Value: WireStruct>(
+        _ values: inout [Value], _ flexible: Bool, _ minimum: Int, _ field: StaticString)
+    mutating func nullableStructures<Value: WireStruct>(
+        _ values: inout [Value]?, _ flexible: Bool, _ nullable: Bool, _ minimum: Int, _ field: StaticString)
+    /// The section of tagged fields, of which none is known.
+    mutating func tags(_ tags: inout UnknownTags)
+}
+
+/// A struct of a rare message. It has no known tagged fields and no record batches.
+package protocol WalkedStruct: WireStruct {
+    /// Calls `fields` for each field of `version`, or of every version if `all` is set.
+    mutating func walk(_ fields: inout some FieldVisitor & ~Copyable, _ version: Int16, all: Bool)
+}
+
+// The functions are never specialized: for each of 500 structs that would bring back the code that `walk` saves.
+extension WalkedStruct {
+    @inline(never)
+    @_semantics("optimize.sil.specialize.generic.never")
+    package init(from reader: inout ByteReader, version: Int16) throws(DecodeError) {
+        self.init()
+        var fields = FieldReader(reader, version)
+        walk(&fields, version, all: false)
+        reader = fields.reader
+        if let error = fields.error { throw error }
+    }
+
+    @inline(never)
+    @_semantics("optimize.sil.specialize.generic.never")
+    package func write(to writer: inout ByteWriter, version: Int16) {
+        var copy = self
+        var fields = FieldWriter(writer, version)
+        copy.walk(&fields, version, all: false)
+        writer = fields.finish()
+    }
+
+    @inline(never)
+    @_semantics("optimize.sil.specialize.generic.never")
+    package func encodedSize(version: Int16) -> Int {
+        var copy = self
+        var fields = FieldMeter(version)
+        copy.walk(&fields, version, all: false)
+        return fields.size
+    }
+
+    @inline(never)
+    @_semantics("optimize.sil.specialize.generic.never")
+    package func dump(version: Int16) -> FieldDump {
+        var copy = self
+        var fields = FieldDumper(version)
+        copy.walk(&fields, version, all: false)
+        return fields.dump
+    }
+
+    @inline(never)
+    @_semantics("optimize.sil.specialize.generic.never")
+    package static func == (left: Self, right: Self) -> Bool {
+        var (left, right) = (left, right)
+        var fields = FieldComparer()
+        left.walk(&fields, 0, all: true)
+        fields.compare()
+        right.walk(&fields, 0, all: true)
+        return fields.isEqual
+    }
+}

@@ -1,0 +1,48 @@
+// The list of seeded simulation scenarios, shared by the `simulate` program and `SimulationTests`.
+
+/// A simulation whose faults and timing all follow from one seed.
+package struct Scenario: Sendable {
+    package typealias Run = @Sendable (_ seed: UInt64) -> ProduceAndFetch.SimulationOutcome
+
+    package let name: String
+    /// The number of seeds that `make test` runs.
+    package let standardSeeds: UInt64
+    /// The number of seeds that `make test-release` runs.
+    package let releaseSeeds: UInt64
+    package let run: Run
+
+    private init(_ name: String, standard: UInt64, release: UInt64, run: @escaping Run) {
+        self.name = name
+        self.standardSeeds = standard
+        self.releaseSeeds = release
+        self.run = run
+    }
+
+    package static let all: [Scenario] = [
+        Scenario("kills", standard: 5, release: 100, run: ProduceAndFetch.run),
+        Scenario("disk", standard: 5, release: 100, run: FailingDisk.run),
+        // A separate test covers every crash point of the first history.
+        Scenario("sweep", standard: 3, release: 3, run: CrashSweep.run),
+        Scenario("log", standard: 50, release: 2000, run: LogModel.run),
+        Scenario("commits", standard: 5, release: 100, run: CommitOffsets.run),
+        Scenario("groups", standard: 3, release: 100, run: GroupWorld.run),
+        Scenario("replicas", standard: 10, release: 1000, run: ReplicaWorld.run),
+        Scenario("outage", standard: 3, release: 40, run: GroupOutage.run),
+        Scenario("raft", standard: 5, release: 200, run: QuorumHistory.run),
+        Scenario("cluster", standard: 2, release: 40, run: ClusterWorld.run),
+        Scenario("transactions", standard: 2, release: 20, run: ClusterWorld.runWithTransactions),
+        Scenario("controller", standard: 3, release: 40, run: ControllerWorld.run),
+        Scenario("shares", standard: 10, release: 400, run: ShareWorld.run),
+        Scenario("share-states", standard: 5, release: 100, run: ShareStates.run),
+        Scenario("share-groups", standard: 10, release: 400, run: ShareGroupWorld.run),
+        Scenario("share-outage", standard: 2, release: 9, run: ShareOutage.run),
+        Scenario("deaths", standard: 3, release: 100, run: DeathWorld.run),
+        Scenario("queues", standard: 2, release: 12, run: QueueWorld.run),
+        Scenario("amqp", standard: 2, release: 24, run: AmqpWorld.run),
+        Scenario("delays", standard: 2, release: 8, run: DelayWorld.run),
+        Scenario("bucket", standard: 2, release: 6, run: BucketWorld.run),
+        Scenario("streams", standard: 5, release: 200, run: StreamsWorld.run),
+        Scenario("balance", standard: 2, release: 2, run: BalanceWorld.run),
+        Scenario("open-transaction", standard: 3, release: 10, run: OpenTransaction.run),
+    ]
+}

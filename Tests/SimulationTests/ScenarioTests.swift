@@ -1,0 +1,78 @@
+// Runs the seeded scenarios, and checks that a seed always produces the same trace.
+
+import Foundation
+import Simulation
+import Testing
+
+@Suite struct ScenarioTests {
+    private static func scenario(_ name: String) throws -> Scenario {
+        try #require(Scenario.all.first { $0.name == name })
+    }
+
+    private static func expectNoViolations(_ scenario: Scenario, seeds: some Sequence<UInt64>) {
+        for seed in seeds {
+            let violations = scenario.run(seed).violations
+            #expect(violations.isEmpty, "replay: make t ONLY=\(scenario.name) SEED=\(seed) SEEDS=1 TRACE=1")
+        }
+    }
+
+    @Test(arguments: Scenario.all.map(\.name)) func `a scenario violates no invariant`(name: String) throws {
+        let scenario = try Self.scenario(name)
+        Self.expectNoViolations(scenario, seeds: TestLevel.seeds(standard: scenario.standardSeeds, release: scenario.releaseSeeds))
+    }
+
+    @Test func `a kill or power loss at any disk operation loses nothing that was promised`() throws {
+        let crashPoints = UInt64(2 * CrashSweep.operations(of: 1))
+        #expect(crashPoints > 1000)
+        // Kills and power losses alternate, so an odd step samples both.
+        let seeds = stride(from: 1, through: crashPoints, by: TestLevel.isRelease ? 1 : 101)
+        Self.expectNoViolations(try Self.scenario("sweep"), seeds: seeds)
+    }
+
+    @Test(arguments: TestLevel.seeds(standard: 1, release: 10, from: 0))
+    func `the share group scenario exercises offset resets`(block: UInt64) {
+        let seeds = block * 40 + 1...block * 40 + 40
+        #expect(seeds.contains { ShareGroupWorld.runCountingResets(seed: $0).1 > 0 })
+    }
+
+    @Test(arguments: ["shares", "share-groups", "streams"]) func `a seed gives the same trace twice`(name: String) throws {
+        let scenario = try Self.scenario(name)
+        #expect(scenario.run(7).traceHash == scenario.run(7).traceHash)
+    }
+
+    /// A scenario, its seed count at the release level, and events that must appear in the traces of those seeds.
+    private static let tracedScenarios: [(String, Int, [String])] = [
+        ("kills", 100, ["POWER CUT", "KILL", "acknowledged"]), ("disk", 100, ["acknowledged"]),
+        ("sweep", 100, ["POWER CUT"]), ("commits", 100, ["KILL"]), ("groups", 100, ["CRASH", "RESET", "stands still", "lost"]),
+        ("replicas", 100, ["POWER CUT", "acknowledged"]), ("raft", 100, ["KILL"]), ("cluster", 3, ["acknowledged"]),
+        ("controller", 8, ["stand still", "KILL", "SLOW"]), ("deaths", 10, ["KILL", "cut of", "stall of"]),
+        ("transactions", 4, ["committed x", "aborted x", "older protocol", "has copied"]),
+    ]
+
+    /// Each process hashes differently, so this finds code that depends on the order of a set or dictionary.
+    @Test(arguments: tracedScenarios)
+    func `two processes print identical traces`(name: String, releaseSeeds: Int, events: [String]) throws {
+        let seeds = TestLevel.isRelease ? releaseSeeds : 1
+        let first = try Self.trace(of: name, seeds: seeds)
+        let second = try Self.trace(of: name, seeds: seeds)
+        #expect(first == second)
+        let text = String(decoding: first, as: UTF8.self)
+        #expect(text.hasSuffix("\(seeds) passed, 0 failed\n"))
+        guard TestLevel.isRelease else { return }
+        for event in events { #expect(text.contains(event)) }
+    }
+
+    private static func trace(of name: String, seeds: Int) throws -> Data {
+        let directory = URL(fileURLWithPath: CommandLine.arguments[0]).deletingLastPathComponent()
+        let process = Process()
+        process.executableURL = directory.appendingPathComponent("simulate")
+        process.arguments = ["--seeds", String(seeds), "--trace", "--only", name]
+        let output = Pipe()
+        process.standardOutput = output
+        try process.run()
+        let trace = output.fileHandleForReading.readDataToEndOfFile()
+        process.waitUntilExit()
+        #expect(process.terminationStatus == 0)
+        return trace
+    }
+}
