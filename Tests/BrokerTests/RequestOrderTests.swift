@@ -131,16 +131,22 @@ import WireProtocol
             let peer = try Peer(port: broker.ports[1])
             _ = try peer.create("followed", on: [1, 9])
             _ = try peer.create("alone", on: [1])
-            // Broker 9 never fetches, so the first produce gets its response only after its timeout.
-            peer.send(Peer.production(try batch(), to: "followed"), version: 9)
+            // Broker 9 never fetches, so the first produce waits until that broker leaves the ISR, or until its timeout.
+            var blocked = Peer.production(try batch(), to: "followed")
+            blocked.timeoutMs = 100
+            peer.send(blocked, version: 9)
+            #expect(try peer.produced().errorCode == .requestTimedOut)
+            blocked.timeoutMs = 3_600_000
+            peer.send(blocked, version: 9)
             peer.send(Peer.production(try batch(), to: "alone"), version: 9)
             let reader = try Peer(port: broker.ports[1])
-            let begin = now()
             let found = try reader.call(Self.fetch("alone", from: 0, maxWait: 60_000), version: 11)
-            #expect(found.responses[0].partitions[0].records.count > 0 && now() - begin < 4000)
-            #expect(try peer.produced().errorCode == .requestTimedOut)
-            #expect(try peer.produced().errorCode == .none)
+            #expect(found.responses[0].partitions[0].records.count > 0)
+            let uncommitted = try reader.call(Self.fetch("followed", from: 0, maxWait: 0), version: 11)
+            #expect(uncommitted.responses[0].partitions[0].highWatermark == 0)
             _ = try controller.beat(9, epoch: epoch, stopping: true)
+            #expect(try peer.produced().baseOffset > 0)
+            #expect(try peer.produced().baseOffset == 0)
         }
     }
 }

@@ -3,6 +3,8 @@ import json
 import subprocess
 import time
 
+import pytest
+
 from admin_listener import admin_port, ask
 from confluent_kafka import Producer
 
@@ -51,6 +53,7 @@ def metric(node, name):
     return sum(float(line.split()[-1]) for line in lines if line.startswith(name))
 
 
+@pytest.mark.release
 def test_five_nodes_are_evened_out_after_one_is_added_and_one_is_lost(make_node):
     ports = [free_port() for _ in range(3)]
     common = {

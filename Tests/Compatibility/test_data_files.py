@@ -310,6 +310,7 @@ def check_folder(folder, contents, interval=None, alive_after=0):
 
 # Folders.
 
+@pytest.mark.release
 def test_files_of_kafka(tmp_path):
     folder = recorded.unpack("data-clean", tmp_path)
     counts, contents = compare_every_file(folder, tmp_path)
@@ -327,6 +328,7 @@ def test_files_of_kafka(tmp_path):
             assert partition.records() == due.get(key, {}), key
 
 
+@pytest.mark.release
 def test_indexes_of_transactions_are_made_anew(make_broker_on, tmp_path):
     folder = recorded.unpack("data-clean", tmp_path)
     taken = {path: path.read_bytes() for path in folder.glob("txn*/*.txnindex")}

@@ -145,6 +145,7 @@ def small_disk(tmp_path):
     subprocess.run(["umount", "-l", folder], check=True)
 
 
+@pytest.mark.release
 def test_a_small_disk_fills_drains_and_takes_more(make_broker_on, small_disk, tmp_path):
     broker = make_broker_on(
         small_disk / "data", "log.segment.bytes=4194304", "log.retention.check.interval.ms=200",

@@ -236,6 +236,7 @@ class Group:
         assert self.committed() == [self.written // PARTITIONS] * PARTITIONS
 
 
+@pytest.mark.release
 def test_members_come_go_die_and_stand_still(make_broker):
     broker = make_broker(*SETTINGS)
     groups = [Group(broker, text) for text in GROUPS]

@@ -148,6 +148,7 @@ def open_once(broker):
 
 
 @pytest.mark.parametrize("kind", ["clean", "crashed"])
+@pytest.mark.release
 def test_files_are_dumped_as_kafka_dumps_them(kind, tmp_path):
     data, dumps = recorded.unpack(f"data-{kind}", tmp_path), recorded.unpack(f"dump{SUFFIX[kind]}", tmp_path)
     dumped = sorted(dumps.rglob("*.txt"))
@@ -157,6 +158,7 @@ def test_files_are_dumped_as_kafka_dumps_them(kind, tmp_path):
 
 
 @pytest.mark.parametrize("kind", ["crashed", "torn"])
+@pytest.mark.release
 def test_a_recovered_folder_holds_what_kafka_makes_of_it(kind, make_broker_on, tmp_path):
     data, dumps = recorded.unpack(f"data-{kind}", tmp_path), recorded.unpack(f"dump-{kind}-recovered", tmp_path)
     open_once(make_broker_on(data, *SETTINGS))

@@ -90,6 +90,7 @@ def cluster(request, tmp_path, certificates):  # noqa: F811
     issuer.close()
 
 
+@pytest.mark.release
 def test_clients_of_every_kind_log_in_at_nodes_that_log_in_at_each_other(cluster):
     cluster.run("cluster", "health", "--wait", "1m")
     cluster.run("user", "create", "dora", "--password-file", "-", input="d")

@@ -298,6 +298,7 @@ def test_definitions_come_in_and_go_out_alike(amqp, api):
     assert api("GET", "definitions/other") == one
 
 
+@pytest.mark.release
 def test_any_request_gets_a_response(amqp, api):
     api("PUT", "queues/%2f/q")
     chance = random.Random(1)

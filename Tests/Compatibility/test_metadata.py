@@ -3,6 +3,8 @@ import socket
 import struct
 import subprocess
 
+import pytest
+
 from conftest import BINARY, until
 
 PARTITIONS = 3000
@@ -28,6 +30,7 @@ def receive(connection, count):
     return data
 
 
+@pytest.mark.release
 def test_answers_that_nobody_reads_are_bounded(broker):
     subprocess.run([BINARY, "topic", "create", "many", "--partitions", str(PARTITIONS), "--timeout", "60s", "-b", broker.address],
                    check=True, capture_output=True)

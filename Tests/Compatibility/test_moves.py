@@ -127,6 +127,7 @@ def slow(rate):
     return f"replica.alter.log.dirs.io.max.bytes.per.second={rate}"
 
 
+@pytest.mark.release
 def test_a_replica_moves_there_and_back_under_load(make_folders, tmp_path):
     disk = FaultyDisk(tmp_path, tmp_path)
     # While the copy is made durable, more records come.

@@ -181,6 +181,7 @@ def cluster(tmp_path):
         made.end()
 
 
+@pytest.mark.release
 def test_each_word_is_counted_once_through_kills_of_members_and_leaders(cluster, tmp_path):
     settings = {"bootstrap.servers": cluster.servers, "log_level": 0, "reconnect.backoff.max.ms": 200}
     producer = Producer(settings | {"enable.idempotence": True})

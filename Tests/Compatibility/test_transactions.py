@@ -241,6 +241,7 @@ def test_a_file_is_written_whole_or_not_at_all(broker, tmp_path):
     assert json.loads(martlet(broker, "transaction", "describe", "i", "-o", "json"))[0]["timeoutMs"] == 120_000
 
 
+@pytest.mark.release
 def test_a_loop_that_is_killed_copies_each_record_once(make_broker):
     """Several members read, write and commit in transactions, and are killed at random, for LOOP_SECONDS."""
     broker = make_broker()

@@ -277,6 +277,7 @@ def join(kind, members):
 
 
 @pytest.mark.parametrize("kind, count", [("consumer", 1500), ("share", 1000)])
+@pytest.mark.release
 def test_members_that_join_at_once_take_memory_for_each_and_not_for_each_pair(make_broker, kind, count):
     broker = make_broker("group.share.max.size=1000")
     subprocess.run([BINARY, "topic", "create", "jobs", "-p", "100", "-b", broker.address], check=True, capture_output=True)

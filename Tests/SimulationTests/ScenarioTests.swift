@@ -49,8 +49,9 @@ import Testing
         ("transactions", 4, ["committed x", "aborted x", "older protocol", "has copied"]),
     ]
 
-    /// Each process hashes differently, so this finds code that depends on the order of a set or dictionary.
-    @Test(arguments: tracedScenarios)
+    /// Each process hashes differently, so this finds code that depends on the order of a set or dictionary. The standard level
+    /// leaves out the two scenarios with whole clusters, which take the most time.
+    @Test(arguments: tracedScenarios.filter { TestLevel.isRelease || !["cluster", "transactions"].contains($0.0) })
     func `two processes print identical traces`(name: String, releaseSeeds: Int, events: [String]) throws {
         let seeds = TestLevel.isRelease ? releaseSeeds : 1
         let first = try Self.trace(of: name, seeds: seeds)
