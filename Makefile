@@ -74,6 +74,7 @@ test-release: toolchain ## Build the production program and test its packages, c
 
 .PHONY: check
 check: toolchain ## Run both test levels at full size, then the long simulations, ThreadSanitizer and the fuzzers
+	@BUILD=quick Tools/scripts/test standard
 	@MARTLET_FULL=1 BUILD=release Tools/scripts/test standard
 	@MARTLET_FULL=1 Tools/scripts/test release
 	@Tools/scripts/full

@@ -25,7 +25,9 @@ import Testing
         let visits = ["a", "b", "c"].enumerated().flatMap { index, member in
             let joined = Int64(30 + index * 20)
             let fenced = joined + 11
-            return [(second: joined, kind: "member-joined", member: member), (second: fenced, kind: "member-fenced", member: member)]
+            return [
+                (second: joined, kind: "member-joined", member: member), (second: fenced, kind: "member-fenced", member: member),
+            ]
         }
         #expect(causes(visits) == [.departures(3)])
     }

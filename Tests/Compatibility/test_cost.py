@@ -1,7 +1,6 @@
 """What one produced batch, one fetch and one heartbeat cost the broker: instructions, system calls and copied bytes. They are
 counted, not timed, so that a busy machine changes nothing, and each has a bound: nobody makes these paths dearer unseen."""
 import gzip
-import os
 import socket
 import struct
 import subprocess

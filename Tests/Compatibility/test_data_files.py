@@ -10,6 +10,7 @@ import time
 import confluent_kafka
 import confluent_kafka.admin
 import kafka
+import pytest
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource, ResourceType
 
 import data_files
