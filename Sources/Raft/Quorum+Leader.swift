@@ -187,14 +187,17 @@ extension Quorum {
     /// Responds to parked fetches for which there is news, or whose deadline has come.
     mutating func serveParked(_ now: Instant) {
         guard !parked.isEmpty else { return }
+        // Until it has committed a record of its own epoch, a leader may know a lower high watermark than its followers. Apache Kafka
+        // nodes treat a lower one as a fatal fault, so the leader sends -1 (unknown).
+        let committed = committedInEpoch ?? Offset(-1)
         var left: [ParkedFetch] = []
         for waiting in parked {
             let fetch = waiting.fetch
             switch log.compare(end: fetch.offset, epoch: fetch.lastEpoch) {
             case .diverges(let other): emit(.respond(response(nil, .diverges(other)), token: waiting.token))
             case .needs(let snapshot): emit(.respond(response(nil, .needsSnapshot(snapshot)), token: waiting.token))
-            case .prefix where fetch.offset < log.end || highWatermark > fetch.highWatermark || now >= waiting.deadline:
-                let response = response(nil, .entries([], highWatermark: highWatermark))
+            case .prefix where fetch.offset < log.end || committed > fetch.highWatermark || now >= waiting.deadline:
+                let response = response(nil, .entries([], highWatermark: committed))
                 emit(.serve(response, from: fetch.offset, token: waiting.token))
             case .prefix: left.append(waiting)
             }

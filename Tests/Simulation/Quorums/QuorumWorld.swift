@@ -155,7 +155,17 @@ package struct QuorumWorld {
             step(to, replicas[to].incarnation) { quorum, now in quorum.receive(request, token: token, now: now) }
         case .response(let response, let entries, let voters, let to, let incarnation, let id):
             guard answered.insert(UInt64(to) << 48 | UInt64(incarnation) << 32 | id).inserted else { return }
-            step(to, incarnation, entries, voters) { quorum, now in quorum.receive(response, to: id, now: now) }
+            var violation: String?
+            step(to, incarnation, entries, voters) { quorum, now in
+                // Martlet's followers ignore a lower high watermark, but Apache Kafka's crash.
+                if case .entries(_, let sent) = response.body, response.epoch == quorum.state.epoch, sent >= .zero,
+                    sent < quorum.highWatermark
+                {
+                    violation = "the leader moved the high watermark of replica \(to) from \(quorum.highWatermark) back to \(sent)"
+                }
+                return quorum.receive(response, to: id, now: now)
+            }
+            if let violation { violate(violation) }
         case .timeout(let index, let incarnation, let id):
             guard answered.insert(UInt64(index) << 48 | UInt64(incarnation) << 32 | id).inserted else { return }
             step(index, incarnation) { quorum, now in quorum.failed(id, now: now) }
