@@ -101,18 +101,20 @@ extension SharePartitionLeader {
             let (batches, descriptions): ([LoggedBatch], [ShareLogBatch])
             do throws(ShareReadError) {
                 batches = try read(from: Offset(first), limit, recordsMax: wanted, bytesMax: bytesLeft)
-                descriptions = try describe(batches)
+                let whole = try describe(batches)
+                descriptions = budget.isExact ? sparseBatches.split(whole, of: batches) : whole
+                if descriptions.isEmpty, !batches.isEmpty { throw .needsDisk(Offset(first)) }
             } catch {
                 // What was acquired already leaves at once.
                 if delivery.ranges.isEmpty { throw error }
                 break
             }
-            guard let end = batches.last?.header.nextOffset else { break }
+            guard let lastOffset = descriptions.last?.last else { break }
             if batches.count == 1, batches[0].region.count > bytesLeft, !(budget.isFirst && delivery.byteCount == 0) { break }
             window.acquire(descriptions, from: first, for: holder, &selection, moment)
             delivery.ranges = selection.acquired
             delivery.add(batches, from: first)
-            next = end.rawValue
+            next = lastOffset + 1
         }
         return delivery
     }
@@ -159,14 +161,17 @@ extension SharePartitionLeader {
     /// Brings into memory what `deliver` needs at `offset`, then calls `then`.
     func load(from offset: Offset, _ budget: ShareBudget, then: @escaping () -> Void) {
         let (log, limit, settings) = (replica.log, readableEnd, group.settings)
-        context.runOnPool {
+        context.runOnPool { () -> SparseBatches.Scan? in
             // What fails here fails on the loop again, and is reported there.
             let batches = try? log.batches(
                 from: offset, limit: limit, recordsMax: max(1, budget.records), bytesMax: min(budget.bytes, 8 << 20), .mayBlock)
             if settings.isCommittedOnly, let last = batches?.last {
                 _ = try? log.abortedTransactions(in: offset..<last.header.nextOffset)
             }
-        } then: {
+            guard let batch = batches?.first, batch.isSparse else { return nil }
+            return SparseBatches.Scan(from: batch, below: limit, in: log)
+        } then: { [weak self] scan in
+            if let scan { self?.sparseBatches.add(scan) }
             then()
         }
     }

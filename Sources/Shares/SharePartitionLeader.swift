@@ -66,6 +66,7 @@ final class SharePartitionLeader {
     var hasReadTraits = false
     /// Why the pool could not read the next ones, until a member has got the error.
     var traitsError: ErrorCode?
+    var sparseBatches = SparseBatches()
 
     private static let loadBackoff = Backoff(fixed: .milliseconds(100))
     private static let confirmationTime = Duration.seconds(1)

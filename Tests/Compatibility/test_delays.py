@@ -2,12 +2,13 @@
 import collections
 import datetime
 import json
+import re
 import subprocess
 import time
 
 import pika
 import pytest
-from admin_listener import SETTING
+from admin_listener import SETTING, admin_port, ask
 from confluent_kafka import KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, OffsetSpec
 from conftest import until
@@ -147,6 +148,18 @@ def test_workers_of_both_protocols_pass_the_offsets_that_delayed_records_leave(m
     consumer.close()
     until(lambda: got.extend(drain(channel, "amqp")) or len(got) >= 6)
     assert sorted(got) == [*"01234", "now"]
+
+
+@pytest.mark.parametrize("codec", ["none", "zstd"])
+def test_gaps_in_a_batch_do_not_count_against_a_prefetch_limit(make_broker, codec):
+    node = make_broker(*SETTINGS, SETTING)
+    martlet(node, "queue", "create", "jobs", "--prefetch", "1")
+    gap = [("later", {"martlet-delay": "2h"})] * 30
+    for first, second in ("ab", "cd"):
+        send(node, "queue.jobs", [*gap, (first, {}), *gap, (second, {}), *gap], **{"compression.type": codec})
+    assert martlet(node, "work", "queue.jobs", "-g", "queue.jobs", "-n", "4").stdout.split() == [*"abcd"]
+    # The metric counts acquired offsets, so it would include the gaps.
+    assert re.search(rb"^martlet_share_deliveries_total 4$", ask(admin_port(node), "/metrics")[2], re.M)
 
 
 def test_a_delayed_exchange_routes_by_the_bindings_of_the_later_time(channel):

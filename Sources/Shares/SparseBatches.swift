@@ -1,0 +1,73 @@
+// Remembers which offsets of sparse batches have records.
+//
+// Delayed delivery, deduplication and compaction leave gaps inside a batch, which its header does not locate. A fetch with an exact
+// record limit must skip them: if it acquires only gaps, the Java client waits for its whole poll timeout while records are ready.
+// Finding the gaps means decoding the batch, so the thread pool scans ahead and the event loop looks up the result.
+
+import Basics
+import Log
+import Records
+
+struct SparseBatches {
+    /// The result of scanning a run of whole batches.
+    struct Scan: Sendable {
+        let covered: ClosedRange<Int64>
+        /// The offsets that have records, ascending.
+        private(set) var stored: [ClosedRange<Int64>] = []
+
+        /// Scans from `batch` on. Blocks on the disk. A batch that cannot be decoded counts as full, so members can still reject it.
+        init(from batch: LoggedBatch, below limit: Offset, in log: PartitionLog) {
+            let first = batch.header.baseOffset
+            let reader = TraitReader(log: log, range: first..<limit, countMax: TraitReader.countMax, isCommittedOnly: false)
+            guard let found = try? reader.read().get(), found.last >= batch.header.lastOffset.rawValue else {
+                covered = first.rawValue...batch.header.lastOffset.rawValue
+                stored = [covered]
+                return
+            }
+            covered = first.rawValue...found.last
+            for record in found.records {
+                if let run = stored.last, run.upperBound + 1 == record.offset {
+                    stored[stored.count - 1] = run.lowerBound...record.offset
+                } else {
+                    stored.append(record.offset...record.offset)
+                }
+            }
+        }
+    }
+
+    /// One scan serves the head of the queue; the others serve released records behind it.
+    private static let maxScans = 4
+
+    private var scans: [Scan] = []
+
+    mutating func add(_ scan: Scan) {
+        scans = scans.filter { $0.covered != scan.covered }.suffix(SparseBatches.maxScans - 1) + [scan]
+    }
+
+    /// Replaces the description of each sparse batch by its runs of records. Stops before the first one that no scan covers.
+    func split(_ descriptions: [ShareLogBatch], of batches: [LoggedBatch]) -> [ShareLogBatch] {
+        var parts: [ShareLogBatch] = []
+        for (whole, batch) in zip(descriptions, batches) {
+            guard batch.isSparse, !whole.isVoid else {
+                parts.append(whole)
+                continue
+            }
+            guard let scan = scans.last(where: { $0.covered.contains(whole.first) && $0.covered.contains(whole.last) }) else {
+                break
+            }
+            var next = whole.first
+            for run in scan.stored where run.upperBound >= whole.first && run.lowerBound <= whole.last {
+                let last = min(run.upperBound, whole.last)
+                parts.append(ShareLogBatch(first: max(run.lowerBound, whole.first), last: last))
+                next = last + 1
+            }
+            if next <= whole.last { parts.append(ShareLogBatch(first: next, last: whole.last, isVoid: true)) }
+        }
+        return parts
+    }
+}
+
+extension LoggedBatch {
+    /// Whether the batch has records, but fewer than offsets.
+    var isSparse: Bool { header.recordCount > 0 && Int64(header.recordCount) < header.nextOffset - header.baseOffset }
+}
