@@ -139,7 +139,10 @@ extension StreamsGroup {
         }
         if let sent, sent.epoch >= counting.epoch {
             guard sent.epoch == counting.epoch, sent.sortedSubtopologies == counting.sortedSubtopologies else {
-                throw GroupError(.invalidRequest, "Topology updates are not supported yet.")
+                throw GroupError(
+                    .invalidRequest,
+                    "Topology updates are not supported yet. To use the new topology, save the group's offsets if it has any, and delete"
+                        + " the group: martlet group delete \(id)")
             }
         }
         if let configured, !hasNewTopics { return (counting, configured) }

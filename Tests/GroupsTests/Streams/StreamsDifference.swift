@@ -16,6 +16,8 @@ enum StreamsDifference: CaseIterable {
     case plugIn
     /// After a restart Kafka describes internal topics without their partitions for a while.
     case partitionsAfterLoad
+    /// The refusal of a new topology also says how to replace it.
+    case topologyAdvice
 
     /// Groups whose log has one more target assignment: at the end of the initial delay Kafka makes none if the group has had only the
     /// heartbeat that created it. No response differs by that.
@@ -28,6 +30,7 @@ enum StreamsDifference: CaseIterable {
         case .orderOfNames: ["88v1-111", "88v1-112", "88v1-234", "88v1-235"]
         case .existingTopics: ["88v1-264"]
         case .partitionsAfterLoad: ["89v1-21"]
+        case .topologyAdvice: ["88v1-39", "88v1-40", "88v1-204", "88v1-202", "88v1-203"]
         case .subtopologyTwice: ["88v1-148"]
         case .plugIn: ["88v1-228", "89v1-22", "88v1-234", "89v1-24", "88v1-240", "88v1-249", "88v1-250"]
         }
@@ -55,6 +58,9 @@ enum StreamsDifference: CaseIterable {
         case .existingTopics: change { String($0.split(separator: "; Creation failed")[0]) }
         case .subtopologyTwice where recorded.errorCode == .unknownServerError:
             (recorded.errorCode, recorded.errorMessage) = (.streamsInvalidTopology, "Subtopology 0 comes twice in the topology.")
+        case .topologyAdvice:
+            guard let kafka = recorded.errorMessage, let ours = found.errorMessage else { break }
+            if ours.hasPrefix(kafka), ours.contains("martlet group delete") { recorded.errorMessage = ours }
         case .plugIn: recorded.topologyDescriptionRequired = false
         default: break
         }
