@@ -59,7 +59,8 @@ package struct Arguments: Sendable {
                 record(option, "")
                 continue
             }
-            if letters.first == "=" { letters.removeFirst() }
+            // `-n=5` means `-n 5`, but in kcat's `-K=` the equals sign is the value.
+            if letters.first == "=", letters.count > 1 { letters.removeFirst() }
             record(option, letters.isEmpty ? try value(of: "-\(letter)", &rest) : String(letters))
             return
         }
@@ -85,6 +86,13 @@ package struct Arguments: Sendable {
 
     private mutating func record(_ option: OptionSpec, _ value: String) {
         if option.names.contains("--help") { wantsHelp = true }
+        // rpk asks for JSON with `--format json`. As a template, that would consume the records and print only the word.
+        if option.names.contains("--format"), ["json", "ndjson"].contains(value.lowercased()),
+            let output = command.option("--output")
+        {
+            values.append((output.names[0], "json"))
+            return
+        }
         values.append((option.names[0], value))
     }
 

@@ -55,7 +55,7 @@ package enum ConsumeCommand {
         OptionSpec("-n", "--max-messages", "-c", "--num", value: "N", "Stop after N records."),
         OptionSpec("-e", "--exit-eof", "Stop at the current end. Begins at the start unless --offset is given."),
         OptionSpec("--until", value: "OFFSET", "Stop before this offset or @TIME, but at the current end at the latest."),
-        OptionSpec("-f", "--format", value: "FORMAT", "Print each record in this format. Default: %s\\n."),
+        OptionSpec("-f", "--format", value: "FORMAT", "Print each record with this template, or as json. Default: %s\\n."),
         OptionSpec("-K", "--key-separator", value: "SEP", "Print the key and SEP before each value."),
         OptionSpec("-D", "--delimiter", value: "TEXT", "Print this text after each record. Default: \\n."),
         OptionSpec("-Z", "--print-null", "Print null as NULL."),
@@ -251,6 +251,12 @@ extension Arguments {
             format = console
         } else if let text = value("-f") {
             format = try RecordFormat(text)
+            // A word without a field, such as `yaml` or `base64`, is another tool's format name. As a template it would discard the
+            // records that the command acknowledges or commits.
+            let isDestructive = path != ["consume"] || has("-g")
+            if isDestructive, !text.contains("%"), text.count(where: \.isLetter) >= 3 {
+                throw UsageError(description: "--format \(text): expected json, or a template such as '%k %s\\n'")
+            }
         } else {
             format = try RecordFormat(keySeparator: value("-K"), end: value("-D") ?? "\n")
         }

@@ -7,6 +7,7 @@ import CommandKit
 import Environment
 import Reactor
 import Records
+import Synchronization
 
 /// Makes records according to the options of `martlet produce`.
 package struct RecordMaker: Sendable {
@@ -24,6 +25,10 @@ package struct RecordMaker: Sendable {
     /// Lines are UTF-8 text; a carriage return before the line end is removed.
     package var isText = false
     var timestamp: Timestamp?
+
+    /// Read as seconds, these timestamps are between 2001 and 2286. Read as milliseconds, they are in early 1970.
+    private static let probableSeconds: Range<Int64> = 1_000_000_000..<10_000_000_000
+    private static let hasWarnedOfSeconds = Atomic(false)
 
     package func record(_ line: ByteSlice) throws -> ProducerRecord? {
         if readsJson { return try fromJson(line) }
@@ -82,7 +87,7 @@ package struct RecordMaker: Sendable {
             case "value_base64": record.value = try base64(field.value)
             case "partition" where !ignoresPartition:
                 record.partition = try number(field.value, field.name).map { Int32(clamping: $0) }
-            case "timestamp": record.timestamp = try number(field.value, field.name).map { Timestamp(milliseconds: $0) }
+            case "timestamp": record.timestamp = try number(field.value, field.name).map(jsonTimestamp)
             case "headers": record.headers += try jsonHeaders(field.value, line)
             default: break
             }
@@ -92,6 +97,18 @@ package struct RecordMaker: Sendable {
         record.timestamp = timestamp ?? record.timestamp
         if emptyIsNull, record.value?.isEmpty == true { record.value = nil }
         return record
+    }
+
+    private func jsonTimestamp(_ milliseconds: Int64) -> Timestamp {
+        let time = Timestamp(milliseconds: milliseconds)
+        if timestamp == nil, RecordMaker.probableSeconds.contains(milliseconds),
+            !RecordMaker.hasWarnedOfSeconds.exchange(true, ordering: .relaxed)
+        {
+            Diagnostics.print(
+                "martlet: warning: the timestamp \(milliseconds) looks like seconds, but JSON timestamps are milliseconds. The record is"
+                    + " dated \(TimeExpression.text(time)), so retention may delete it at once; multiply the timestamps by 1000")
+        }
+        return time
     }
 
     private func bytes(_ value: JsonValue, _ source: ByteSlice) -> ByteSlice? {
