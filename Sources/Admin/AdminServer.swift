@@ -3,10 +3,11 @@
 
 import Basics
 package import Broker
-import Console
 package import Configuration
+import Console
 package import Environment
 import Http
+import Listeners
 package import Log
 package import Metadata
 import Monitoring
@@ -29,7 +30,7 @@ package final class AdminServer: Sendable {
     private let watch: LoopWatch
     private let broker = SharedBroker()
     private let console: Console
-    private let servers = Mutex<[HttpServer]>([])
+    private let servers = Mutex<[(server: HttpServer, port: OpenPort)]>([])
 
     private init(_ node: NodeConfiguration, _ environment: Environment, _ progress: RecoveryProgress) {
         self.environment = environment
@@ -43,6 +44,8 @@ package final class AdminServer: Sendable {
             try ConsoleEntry(node, shared.value.withLock(\.self))
         } measure: { activity in
             shared.value.withLock(\.self)?.collectMetrics { activity.add(MetricTable.families($0), at: clock.wallClock) }
+        } managementAccount: { user, password, login in
+            ManagementDoor.account(user: user, password: password, login: login) { shared.value.withLock(\.self)?.amqp }
         }
     }
 
@@ -53,11 +56,13 @@ package final class AdminServer: Sendable {
         let admin = AdminServer(node, environment, progress)
         if let listener = node.adminListener {
             let key = (NodeConfiguration.adminListenerKey, isNeeded: node.asksForAdminListener)
-            try admin.open(listener, key, for: "metrics and health", HttpLimits(), logger) { admin.handle($0, at: listener) }
+            try admin.open(listener, as: .admin, key, for: "metrics and health", HttpLimits(), logger) {
+                admin.handle($0, at: listener)
+            }
         }
         if let listener = node.managementListener {
             let key = (NodeConfiguration.managementListenerKey, isNeeded: node.needsManagementListener)
-            try admin.open(listener, key, for: "RabbitMQ's management API", ManagementDoor.limits, logger) {
+            try admin.open(listener, as: .management, key, for: "RabbitMQ's management API", ManagementDoor.limits, logger) {
                 admin.handleManagement($0, at: listener)
             }
         }
@@ -65,17 +70,16 @@ package final class AdminServer: Sendable {
     }
 
     private func open(
-        _ listener: Listener, _ key: (name: String, isNeeded: Bool), for purpose: String, _ limits: HttpLimits, _ logger: Logger,
+        _ listener: Listener, as service: OpenPort.Service, _ key: (name: String, isNeeded: Bool), for purpose: String,
+        _ limits: HttpLimits, _ logger: Logger,
         handler: @escaping HttpServer.Handler
     ) throws(StartFailure) {
         let wanted = SocketAddress(host: listener.host, port: listener.port)
         do throws(NetworkError) {
             let server = try HttpServer(wanted, limits: limits, handler: handler)
-            servers.withLock { $0.append(server) }
+            servers.withLock { $0.append((server, OpenPort(service, listener: listener, address: server.address))) }
             let address = "http://\(server.address)"
-            let hasConsole =
-                configuration.isBroker && configuration["martlet.console"] != "off"
-                && configuration.consoleRejection(at: listener) == nil
+            let hasConsole = configuration.servesConsole(at: listener)
             logger.info(
                 "broker", "serves \(purpose)", [("address", address)] + (hasConsole ? [("console", "\(address)/console/")] : []))
         } catch {
@@ -87,22 +91,27 @@ package final class AdminServer: Sendable {
     }
 
     /// Begins to serve metrics, readiness and the console of `broker`, which has opened its logs.
-    package func attach(_ broker: Broker) { self.broker.value.withLock { $0 = broker } }
+    package func attach(_ broker: Broker) {
+        for (_, port) in servers.withLock(\.self) { broker.register(port) }
+        self.broker.value.withLock { $0 = broker }
+    }
 
     /// Ends the listeners, and waits for the end of their threads.
-    package func stop() { for server in servers.withLock(\.self) { server.stop() } }
+    package func stop() { for (server, _) in servers.withLock(\.self) { server.stop() } }
 
     // MARK: Requests
 
     /// Responds to a request with a foreign Host header, and to one for the console. Returns whether it was such.
-    private func handlePage(_ exchange: HttpExchange, at listener: Listener) -> Bool {
+    private func handlePage(_ exchange: HttpExchange, at listener: Listener, isManagementPort: Bool) -> Bool {
         guard hosts.accept(exchange.request.headers["host"]) else {
             let text = "The Host header must have an IP address, localhost or a host name of the node's listeners."
             exchange.respond(HttpResponse(status: 403, text: text))
             return true
         }
         guard Console.serves(exchange.request.path), configuration["martlet.console"] != "off" else { return false }
-        console.handle(exchange, closed: configuration.consoleRejection(at: listener).map { ConsoleClosed($0) })
+        console.handle(
+            exchange, isManagementPort: isManagementPort,
+            closed: configuration.consoleRejection(at: listener).map { ConsoleClosed($0) })
         return true
     }
 
@@ -111,7 +120,7 @@ package final class AdminServer: Sendable {
             let server = broker.value.withLock(\.self)?.amqp
             return ManagementDoor.handle(exchange, server, namesThisNode: hosts.accept(exchange.request.headers["host"]))
         }
-        guard !handlePage(exchange, at: listener) else { return }
+        guard !handlePage(exchange, at: listener, isManagementPort: true) else { return }
         exchange.respond(
             HttpResponse(
                 status: 404, text: "There is nothing here. Try /console or /api/overview; metrics are at the admin listener."))
@@ -119,7 +128,7 @@ package final class AdminServer: Sendable {
 
     private func handle(_ exchange: HttpExchange, at listener: Listener) {
         let request = exchange.request
-        guard !handlePage(exchange, at: listener) else { return }
+        guard !handlePage(exchange, at: listener, isManagementPort: false) else { return }
         guard request.method == .get || request.method == .head else {
             return exchange.respond(HttpResponse(status: 405, text: "Only GET and HEAD.", headers: [("Allow", "GET, HEAD")]))
         }

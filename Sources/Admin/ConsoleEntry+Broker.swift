@@ -39,27 +39,17 @@ extension ConsoleEntry {
     }
 
     private static func listener(_ node: NodeConfiguration) throws(ConsoleClosed) -> Listener {
-        let key = "martlet.console.listener"
-        // Nodes reach each other by the addresses of this listener, wherever clients are.
-        let known =
-            node.brokerListeners.filter { $0.name == node.interBrokerListener }
-            + node.brokerListeners.filter { $0.name != node.interBrokerListener }
-        let isOpen: (Listener) -> Bool = { listener in
-            !node.saslListeners.contains(listener.name) && node.clientCertificates(for: listener.name) != "required"
-        }
-        if let name = node[key]?.uppercased(), !name.isEmpty {
-            guard let named = known.first(where: { $0.name == name }) else {
-                throw ConsoleClosed("\(key)=\(name) is not a listener for clients of this broker.")
-            }
-            if isOpen(named) || !passwords(node, name).isEmpty { return named }
-            throw ConsoleClosed(
-                "\(key)=\(name) accepts neither passwords nor clients without a login. Name a listener with SCRAM or PLAIN.")
-        }
-        guard let found = known.first(where: { !passwords(node, $0.name).isEmpty }) ?? known.first(where: isOpen) else {
+        if let listener = node.consoleListener { return listener }
+        let key = NodeConfiguration.consoleListenerKey
+        guard let name = node[key]?.uppercased(), !name.isEmpty else {
             throw ConsoleClosed(
                 "All listeners of this broker want certificates or tokens. Add one with SCRAM-SHA-512 for the users of the console."
             )
         }
-        return found
+        guard node.brokerListeners.contains(where: { $0.name == name }) else {
+            throw ConsoleClosed("\(key)=\(name) is not a listener for clients of this broker.")
+        }
+        throw ConsoleClosed(
+            "\(key)=\(name) accepts neither passwords nor clients without a login. Name a listener with SCRAM or PLAIN.")
     }
 }

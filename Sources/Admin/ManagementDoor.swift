@@ -3,6 +3,7 @@
 import Amqp
 import Basics
 import Bytes
+import Console
 import Environment
 import Http
 
@@ -35,16 +36,39 @@ enum ManagementDoor {
         var call = ManagementRequest(
             method: method, target: "\(request.path.dropFirst(prefix.count))?\(request.query)", body: request.body)
         call.reason = request.headers["x-reason"]
-        let isForwarded = ["forwarded", "x-forwarded-for", "x-real-ip"].contains { request.headers[$0] != nil }
-        let isLocal = namesThisNode && !isForwarded && HostAddress(request.peer)?.isLoopback ?? false
+        let isLocal = isLocal(request, namesThisNode: namesThisNode)
         let waiting = Confined(exchange, to: exchange.server)
-        server.logIn(user, password, isLocal: isLocal) { [call] caller in
+        server.logIn(user, password, from: request.peer, isLocal: isLocal) { [call] caller in
             guard let caller else { return waiting.confinement.post { waiting.value.respond(after: rejectionDelay) { rejection } } }
             server.manage(call, by: caller) { result in
                 let made = response(result)
                 waiting.confinement.post { waiting.value.respond(made) }
             }
         }
+    }
+
+    /// The account of a console user, who has sent the login form `login`. The console has already checked its Host header.
+    static func account(user: String, password: String, login: HttpRequest, server: @escaping @Sendable () -> AmqpServer?)
+        -> ManagementAccount.Send
+    {
+        let peer = login.peer
+        let isLocal = isLocal(login, namesThisNode: true)
+        return { method, target, body, completion in
+            let respond: @Sendable (ManagementResponse) -> Void = { completion(($0.status, $0.body)) }
+            guard let server = server() else {
+                return respond(ManagementProblem.unavailable("the node is starting; try again").response)
+            }
+            let request = ManagementRequest(method: method, target: target, body: ByteSlice(Array(body.utf8)))
+            server.logIn(Array(user.utf8), Array(password.utf8), from: peer, isLocal: isLocal) { caller in
+                guard let caller else { return respond(ManagementProblem.refused("Not_Authorized").response) }
+                server.manage(request, by: caller, then: respond)
+            }
+        }
+    }
+
+    private static func isLocal(_ request: HttpRequest, namesThisNode: Bool) -> Bool {
+        let isForwarded = ["forwarded", "x-forwarded-for", "x-real-ip"].contains { request.headers[$0] != nil }
+        return namesThisNode && !isForwarded && HostAddress(request.peer)?.isLoopback ?? false
     }
 
     private static func isFromHere(_ headers: [String: String]) -> Bool {

@@ -39,7 +39,8 @@ package final class AmqpServer: Sendable {
             let entrance = Entrance(listener.name, for: .clients, closesIdleConnections: false) { AmqpSession($0, server) }
             do throws(StartFailure) {
                 let address = try listeners.open(
-                    entrance, at: SocketAddress(host: listener.host, port: listener.port), on: node.network(of: listener.name))
+                    entrance, as: .amqp, for: listener, at: SocketAddress(host: listener.host, port: listener.port),
+                    on: node.network(of: listener.name))
                 node.logger.info("broker", "serving AMQP 0-9-1", [("listener", "\(listener.name.lowercased())://\(address)")])
             } catch {
                 guard !node.configuration.needsAmqpListeners else { throw error }
@@ -52,23 +53,48 @@ package final class AmqpServer: Sendable {
 
     /// Handles a request of the management API. `then` runs on any thread, unless the node stops.
     package func manage(_ request: ManagementRequest, by caller: ApiUser, then: @escaping @Sendable (ManagementResponse) -> Void) {
-        post { ApiCall.serve(request, by: caller, $0, then: then) }
+        post { host in
+            ApiCall.serve(request, by: caller, host) { response in
+                caller.audit?.record(
+                    request.method, .path(request.auditedPath), request: "HTTP", isAllowed: response.status != 401,
+                    rule: "tags: \(caller.tags.joined(separator: ", "))")
+                then(response)
+            }
+        }
     }
 
     /// Checks a password for the management API. `then` runs on any thread, and gets nil for a wrong one.
-    package func logIn(_ user: [UInt8], _ password: [UInt8], isLocal: Bool, then: @escaping @Sendable (ApiUser?) -> Void) {
+    package func logIn(
+        _ user: [UInt8], _ password: [UInt8], from peer: String, isLocal: Bool, then: @escaping @Sendable (ApiUser?) -> Void
+    ) {
         let accounts = Accounts(replicas)
-        switch user.count > 255
-            ? .refused(Accounts.wrongPassword)
-            : accounts.check(.password(user: Name(user), password), principal: .anonymous, isLocal: isLocal)
-        {
-        case .accepted(let name): then(ApiUser(name, accounts))
-        case .slow(let name, let isRight): node.environment.pool.run { then(isRight() ? ApiUser(name, accounts) : nil) }
-        case .refused(let reason):
+        let audit = AmqpAudit(
+            log: node.audit, user: Name(user.prefix(255)), source: AuditSource(host: peer, listener: "MANAGEMENT"))
+        let refuse: @Sendable (String) -> Void = { [node] reason in
             node.logger.warning(
                 "connection", "refused a login at the management API", [("reason", reason)], atMostEvery: .seconds(10))
+            audit.recordRefusedLogin(request: "HTTP", reason: reason)
             then(nil)
         }
+        guard user.count <= 255 else { return refuse(Accounts.wrongPassword) }
+        switch accounts.check(.password(user: Name(user), password), principal: .anonymous, isLocal: isLocal) {
+        case .accepted(let name): then(ApiUser(name, accounts, audit: audit))
+        case .refused(let reason): refuse(reason)
+        case .slow(let name, let isRight):
+            node.environment.pool.run {
+                if isRight() { then(ApiUser(name, accounts, audit: audit)) } else { refuse(Accounts.wrongPassword) }
+            }
+        }
+    }
+
+    /// Whether `guest` can log in to the node, and whether its password is `guest`.
+    package static func guestStatus(of replicas: ReplicaService) -> (access: GuestAccess, canLogIn: Bool, hasDefaultPassword: Bool)
+    {
+        let accounts = Accounts(replicas)
+        let access = accounts.guestAccess
+        let verdict = accounts.check(.password(user: "guest", Array("guest".utf8)), principal: .anonymous, isLocal: true)
+        if case .accepted = verdict { return (access, true, true) }
+        return (access, access != .disabled && accounts.hasGuestAccount, false)
     }
 
     /// Runs `step` in the loop of the queues. The steps of one thread keep their order.

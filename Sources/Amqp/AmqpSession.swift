@@ -55,7 +55,8 @@ final class AmqpSession: Session {
 
     init(_ connection: Connection, _ server: AmqpServer) {
         (self.connection, self.server, transport) = (connection, server, connection.transport)
-        handshake = Handshake(Accounts(server.replicas))
+        let source = AuditSource(host: connection.transport.remoteAddress.host, listener: connection.listener.name)
+        handshake = Handshake(Accounts(server.replicas), auditLog: server.node.audit, source: source)
         setTimer(AmqpSession.handshakeTimeout) { $0.connection.close("its AMQP handshake took too long") }
     }
 

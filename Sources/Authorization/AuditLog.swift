@@ -25,13 +25,59 @@ package struct AccessEvent: Sendable {
     package var verdict: Verdict
 }
 
+/// One line of the audit log, for any protocol.
+package struct AuditEntry: Sendable {
+    package var principal: Principal
+    package var operation: String
+    package var resourceType: String
+    package var resource: String
+    package var isAllowed: Bool
+    /// Set for AMQP resources only.
+    package var virtualHost: String?
+    /// The rule that allowed the operation, or the reason for refusing it.
+    package var rule = ""
+    package var request = ""
+    package var correlationId: Int32 = -1
+    package var host = ""
+    package var clientId = ""
+    package var listener = ""
+
+    package init(principal: Principal, operation: String, resourceType: String, resource: String, isAllowed: Bool) {
+        self.principal = principal
+        self.operation = operation
+        self.resourceType = resourceType
+        self.resource = resource
+        self.isAllowed = isAllowed
+    }
+
+    init(_ event: AccessEvent) {
+        self.init(
+            principal: event.principal, operation: event.operation.name, resourceType: event.resource.type.name,
+            resource: event.resource.name, isAllowed: event.verdict.isAllowed)
+        rule = event.verdict.reason
+        request = event.source.api.description
+        correlationId = event.source.correlationId
+        host = event.host
+        clientId = event.source.clientId ?? ""
+        listener = event.source.listener
+    }
+}
+
 /// Any thread may call.
 package final class AuditLog: Sendable {
+    /// Entries with the same subject count as repetitions.
     private struct Subject: Hashable {
         var principal: Principal
-        var operation: AccessOperation
-        var resource: Resource
+        var action: [String]
         var isAllowed: Bool
+
+        init(_ entry: AuditEntry) {
+            principal = entry.principal
+            isAllowed = entry.isAllowed
+            action = [entry.operation, entry.resourceType, entry.resource, entry.host]
+            // One AMQP permission covers very different methods: a declare must not hide the delete that follows it.
+            if let virtualHost = entry.virtualHost { action += [virtualHost, entry.request] }
+        }
     }
 
     private struct Repeated {
@@ -44,18 +90,25 @@ package final class AuditLog: Sendable {
     /// Events that are remembered to find equal ones.
     private static let subjectsMax = 10_000
 
+    /// Whether `martlet.audit.log` is set. Otherwise only refusals are recorded.
+    package let isConfigured: Bool
     private let clock: any Clock
-    private let write: @Sendable (_ line: String, _ isAllowed: Bool) -> Void
+    private let write: @Sendable (_ line: String) -> Void
     private let seen = Mutex([Subject: Repeated]())
 
-    package init(clock: any Clock, write: @escaping @Sendable (_ line: String, _ isAllowed: Bool) -> Void) {
+    package init(isConfigured: Bool, clock: any Clock, write: @escaping @Sendable (_ line: String) -> Void) {
+        self.isConfigured = isConfigured
         self.clock = clock
         self.write = write
     }
 
     package func record(_ event: AccessEvent) {
-        let subject = Subject(
-            principal: event.principal, operation: event.operation, resource: event.resource, isAllowed: event.verdict.isAllowed)
+        if isConfigured || !event.verdict.isAllowed { record(AuditEntry(event)) }
+    }
+
+    package func record(_ entry: AuditEntry) {
+        guard isConfigured || !entry.isAllowed else { return }
+        let subject = Subject(entry)
         let now = clock.now
         let leftOut: Int? = seen.withLock { seen in
             if let known = seen[subject], now - known.since < AuditLog.interval {
@@ -67,20 +120,18 @@ package final class AuditLog: Sendable {
             if seen.count >= AuditLog.subjectsMax { seen = [:] }
             return seen.updateValue(Repeated(since: now), forKey: subject)?.leftOut ?? 0
         }
-        if let leftOut { write(AuditLog.line(event, clock.wallClock, leftOut: leftOut), event.verdict.isAllowed) }
+        if let leftOut { write(AuditLog.line(entry, clock.wallClock, leftOut: leftOut)) }
     }
 
-    static func line(_ event: AccessEvent, _ time: Timestamp, leftOut: Int) -> String {
-        var fields = [
-            ("time", quoted(TimeExpression.text(time))), ("allowed", "\(event.verdict.isAllowed)"),
-            ("principal", quoted("\(event.principal)")),
-            ("host", quoted(event.host)), ("operation", quoted(event.operation.name)),
-            ("resource_type", quoted(event.resource.type.name)),
-            ("resource", quoted(event.resource.name)), ("rule", quoted(event.verdict.reason)),
-            ("request", quoted("\(event.source.api)")),
-            ("correlation_id", "\(event.source.correlationId)"), ("client_id", quoted(event.source.clientId ?? "")),
-            ("listener", quoted(event.source.listener)),
+    private static func line(_ entry: AuditEntry, _ time: Timestamp, leftOut: Int) -> String {
+        var fields: [(String, String)] = [
+            ("time", quoted(TimeExpression.text(time))), ("allowed", "\(entry.isAllowed)"),
+            ("principal", quoted("\(entry.principal)")), ("host", quoted(entry.host)), ("operation", quoted(entry.operation)),
+            ("resource_type", quoted(entry.resourceType)), ("resource", quoted(entry.resource)), ("rule", quoted(entry.rule)),
+            ("request", quoted(entry.request)), ("correlation_id", "\(entry.correlationId)"),
+            ("client_id", quoted(entry.clientId)), ("listener", quoted(entry.listener)),
         ]
+        if let virtualHost = entry.virtualHost { fields.append(("vhost", quoted(virtualHost))) }
         if leftOut > 0 { fields.append(("left_out", "\(leftOut)")) }
         return "{" + fields.map { "\"\($0.0)\":\($0.1)" }.joined(separator: ",") + "}\n"
     }

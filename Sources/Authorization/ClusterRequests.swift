@@ -125,6 +125,7 @@ extension DescribeConfigsRequest: GuardedRequest {
         switch type {
         case metricsType, clientMetricsType, connectionsType, eventsType, rejectionsType, balanceType: (.describe, .cluster)
         case delayedType where name.isEmpty: (.describe, .cluster)
+        case portsType: (.describeConfigs, .cluster)
         case bucketType: (.alterConfigs, .cluster)
         case searchType, delayedType: (.read, Resource(.topic, name))
         case groupHistoryType, shareRecordsType: (.describe, Resource(.group, name))

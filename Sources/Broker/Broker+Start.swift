@@ -36,17 +36,14 @@ extension Broker {
         let networks = try ListenerNetworks(environment, configuration, logger)
         let opened = try OpenedFolders(environment, configuration, logger, progress)
         let auditFile = AuditFile(environment, configuration, logger)
-        let audit = AuditLog(clock: environment.clock) { [logger] line, isAllowed in
-            if let auditFile {
-                auditFile.write(line)
-            } else if !isAllowed || configuration["martlet.audit.log"] == "stderr" {
-                logger.write(line)
-            }
+        let isAudited = !(configuration["martlet.audit.log"] ?? "").isEmpty
+        let audit = AuditLog(isConfigured: isAudited, clock: environment.clock) { [logger] line in
+            if let auditFile { auditFile.write(line) } else { logger.write(line) }
         }
         networks.apply(opened.metadata.controller.image, isStart: true)
         let node = NodeContext(
             environment: environment, configuration: configuration, identity: opened.identity, logger: logger,
-            access: NodeAccess(configuration, audit, clock: environment.clock), security: networks)
+            audit: audit, access: NodeAccess(configuration, audit, clock: environment.clock), security: networks)
         let replicas = ReplicaService(node: node, local: opened.replicas, image: opened.metadata.controller.image)
         let listeners = Listeners(replicas)
         let server = Server(replicas, listeners, apis: .complete, logins: try logins(node, replicas), bucket: bucket)
@@ -242,7 +239,23 @@ extension Broker {
         }
     }
 
+    private func logOpenPorts() {
+        for port in listeners.openPorts {
+            let report = PortReport(port, of: replicas)
+            let fields = [("service", port.service.rawValue), ("port", "\(port.address)")]
+            node.logger.info(
+                "broker", "port \(port.address) is open", [fields[0], ("tls", "\(report.isEncrypted)"), ("access", report.access)])
+            guard let problem = report.problem else { continue }
+            if problem.needsDecision {
+                node.logger.error("broker", "\(problem.text); \(problem.remedy)", fields, isEvery: true)
+            } else {
+                node.logger.warning("broker", "\(problem.text); \(problem.remedy)", fields, isEvery: true)
+            }
+        }
+    }
+
     private func startPeriodicTasks() {
+        logOpenPorts()
         let open = addresses.map(\.description).joined(separator: ",")
         node.logger.info(
             "broker", "started",

@@ -6,7 +6,7 @@ package import Basics
 package import ClusterImage
 import Configuration
 package import Environment
-import Listeners
+package import Listeners
 package import Log
 import Metadata
 package import Replicas
@@ -87,6 +87,9 @@ package final class Broker: Sendable {
     }
     /// Nil until the node serves clients.
     package var amqp: AmqpServer? { listeners.isServing ? AmqpServer(replicas, queues: server.queueGroups) : nil }
+
+    /// Adds an HTTP listener to the table of open ports.
+    package func register(_ port: OpenPort) { listeners.register(port) }
 
     package var nodeId: NodeId { node.nodeId }
     /// The replicas of this node, sorted.

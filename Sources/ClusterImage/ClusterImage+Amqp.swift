@@ -15,6 +15,11 @@ package enum DefinitionShard {
     package static func name(for key: String) -> String { prefix + String(lastingDigest(key.utf8) % count) }
 
     package static func isOne(_ group: String) -> Bool { group.utf8.starts(with: prefix.utf8) }
+
+    /// The guest policy does not count as a definition: it is never deleted, and must not block the way back to Apache Kafka.
+    fileprivate static func hasDefinitions(_ group: String, _ values: [String: String]) -> Bool {
+        isOne(group) && values.keys.contains { $0 != GuestPolicy.definitionKey }
+    }
 }
 
 /// A digest that is the same in every process and release: FNV-1a, with its bits mixed.
@@ -31,12 +36,14 @@ extension ClusterImage {
     /// Whether there is a definition, or a topic that a client of AMQP has declared. It looks at all configurations.
     package var hasAmqpDefinitions: Bool {
         configurations.contains { resource, values in
-            resource.kind == .group ? DefinitionShard.isOne(resource.name) : values[QueueConfiguration.declarationKey] != nil
+            resource.kind == .group
+                ? DefinitionShard.hasDefinitions(resource.name, values) : values[QueueConfiguration.declarationKey] != nil
         }
     }
 
     /// The groups that have definitions, in order.
     package var definitionShards: [String] {
-        configurations.keys.filter { $0.kind == .group && DefinitionShard.isOne($0.name) }.map(\.name).sorted()
+        configurations.filter { $0.key.kind == .group && DefinitionShard.hasDefinitions($0.key.name, $0.value) }.map(\.key.name)
+            .sorted()
     }
 }

@@ -78,7 +78,7 @@ package struct BrokerOptions: Sendable {
     }
 
     /// Reads the properties of a file or pipe.
-    private static func read(_ file: String) throws -> [ConfiguredValue] {
+    package static func read(_ file: String) throws -> [ConfiguredValue] {
         let limit = 16 << 20
         guard let content = try InputFile.contents(of: file, limit: limit) else {
             throw Failure("\(file) is larger than \(limit >> 20) MiB, so it cannot be a configuration file")

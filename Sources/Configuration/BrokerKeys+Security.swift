@@ -100,7 +100,7 @@ let tuningKeys = """
     martlet.delay.topic.num.partitions | int | 4 | 1..1000 | r | works | The partitions of new topics for delayed records.
     martlet.delay.topic.replication.factor | int | 3 | 1..32767 | r | works | The replicas of new topics for delayed records; by default no more than there are brokers.
     martlet.amqp.listeners | list | AMQP://127.0.0.1:5672 | | r | works | The addresses for clients of AMQP 0-9-1, AMQP://HOST:PORT or with TLS AMQPS://HOST:PORT; without a value there is none.
-    martlet.amqp.default.user | string | guest | | r | works | The user of AMQP that needs no account, and has all rights at a node without an authorizer; without a value there is none.
+    martlet.amqp.default.user | string | guest | | r | works | The AMQP user that needs no account, and has all permissions unless there is an authorizer. Empty disables it. A secured node has it only if this setting or its password is set explicitly.
     martlet.amqp.default.password | password | guest | | r | works | The password of martlet.amqp.default.user.
     martlet.amqp.default.vhost | string | / | | r | works | A virtual host of AMQP that exists beside /, though nobody has added it.
     martlet.amqp.guest.remote | bool | false | | r | works | Whether the user guest of AMQP may log in from other machines.

@@ -22,7 +22,7 @@ package func parseEnvironment(_ variables: [(name: String, value: String)]) -> [
     if let path = variables.last(where: { $0.name == "KAFKA_OPTS" }).flatMap({ JaasFile.path(inOptions: $0.value) }) {
         values.insert(ConfiguredValue(key: JaasFile.key, value: path, origin: .environment, source: "KAFKA_OPTS"), at: 0)
     }
-    return values
+    return (ImageDefaults.apply(to: variables) ? ImageDefaults.values : []) + values
 }
 
 /// The cluster id for directories that are formatted at this start. It has no effect on formatted directories.
@@ -47,7 +47,7 @@ package func ignoredVariables(_ variables: [(name: String, value: String)]) -> [
 private let variablesOfScripts: Set<String> = [
     "KAFKA_VERSION", "KAFKA_HEAP_OPTS", "KAFKA_LOG4J_OPTS", "KAFKA_OPTS", "KAFKA_JMX_OPTS", "KAFKA_JVM_PERFORMANCE_OPTS",
     "KAFKA_GC_LOG_OPTS", "KAFKA_LOG4J_ROOT_LOGLEVEL", "KAFKA_LOG4J_LOGGERS", "KAFKA_TOOLS_LOG4J_LOGLEVEL", "KAFKA_JMX_HOSTNAME",
-    "KAFKA_JMX_PORT", "KAFKA_HOME", "KAFKA_BROKERS", "MARTLET_BROKERS",
+    "KAFKA_JMX_PORT", "KAFKA_HOME", "KAFKA_BROKERS", "MARTLET_BROKERS", ImageDefaults.variable,
 ]
 
 /// The keys for the variables of RabbitMQ's image.

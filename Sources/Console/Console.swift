@@ -18,6 +18,8 @@ package final class Console: Sendable {
     /// The logins and threads that requests need.
     private struct Service: Sendable {
         let people: People
+        /// The sessions of the management port. Neither port accepts the sessions of the other.
+        let managementUsers: People
         let workers: ThreadPool
     }
 
@@ -29,10 +31,12 @@ package final class Console: Sendable {
     package let activity = Activity()
     private let findEntry: FindEntry
     private let measure: Measure
+    private let managementAccount: ManagementAccount.Make
     private let service = Mutex<Service?>(nil)
 
     /// `measure` adds the present state of the node to its argument, on any thread.
-    package init(findEntry: @escaping FindEntry, measure: @escaping Measure) {
+    package init(findEntry: @escaping FindEntry, measure: @escaping Measure, managementAccount: @escaping ManagementAccount.Make) {
+        self.managementAccount = managementAccount
         self.findEntry = findEntry
         self.measure = measure
     }
@@ -41,7 +45,7 @@ package final class Console: Sendable {
     package static func serves(_ path: String) -> Bool { path.hasPrefix(prefix) || path == "/console" || path == "/" }
 
     /// Handles a request inside the server's thread. The Host header was checked. `closed` says why its listener has no console.
-    package func handle(_ exchange: HttpExchange, closed: ConsoleClosed?) {
+    package func handle(_ exchange: HttpExchange, isManagementPort: Bool, closed: ConsoleClosed?) {
         let request = exchange.request
         guard request.path.hasPrefix(Console.prefix) else {
             return exchange.respond(ConsoleResponse.redirect("console/"))
@@ -65,7 +69,8 @@ package final class Console: Sendable {
         let waiting = Confined(exchange, to: exchange.server)
         service.workers.run {
             Thread.lowerPriority()
-            let (response, delay) = ConsoleSession(people: service.people, activity: self.activity).respond(
+            let people = isManagementPort ? service.managementUsers : service.people
+            let (response, delay) = ConsoleSession(people: people, activity: self.activity).respond(
                 to: request, screen: screen)
             waiting.confinement.post {
                 guard delay > .zero else { return waiting.value.respond(response) }
@@ -95,7 +100,9 @@ package final class Console: Sendable {
         }
         let workers = ThreadPool()
         workers.start(count: Console.workerCount, stackSize: 1 << 20)
-        let made = Service(people: People(entry, real.environment), workers: workers)
+        let made = Service(
+            people: People(entry, real.environment),
+            managementUsers: People(entry, real.environment, managementAccount: managementAccount), workers: workers)
         service.withLock { $0 = made }
         return made
     }

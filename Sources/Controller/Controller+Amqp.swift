@@ -6,7 +6,7 @@
 //     subtract   does so if it has this value
 
 package import Basics
-import ClusterImage
+package import ClusterImage
 import Configuration
 import WireProtocol
 
@@ -25,6 +25,22 @@ extension Controller {
             (decision.records, decision.reply.code, decision.reply.message) = ([], error.code, error.message)
         }
         return decision
+    }
+
+    /// Returns the record that stores the cluster's `GuestPolicy`, if `records` are the first to change AMQP definitions under this
+    /// release. The policy is derived from the definitions before the change, so later changes cannot alter it.
+    package func guestPolicyRecords(for records: [VersionedRecord]) -> [VersionedRecord] {
+        let key = GuestPolicy.definitionKey
+        guard records.contains(where: changesAmqpDefinitions), image.amqpDefinition(key) == nil else { return [] }
+        return [Controller.configRecord(.group, DefinitionShard.name(for: key), key, image.guestPolicy.rawValue)]
+    }
+
+    private func changesAmqpDefinitions(_ record: VersionedRecord) -> Bool {
+        switch record.record {
+        case .config(let change): DefinitionShard.isOne(change.resourceName) || change.name == QueueConfiguration.declarationKey
+        case .removeTopic(let removal): image.topics[removal.topicId].map { queue($0.name).isDeclared } ?? false
+        default: false
+        }
     }
 
     private func records(_ changes: [ConfigurationChange]) throws(ApiError) -> [VersionedRecord] {

@@ -50,6 +50,7 @@ package final class Listeners: Sendable {
 
     private struct State: Sendable {
         var sockets: [any ListeningSocket] = []
+        var ports: [OpenPort] = []
         /// Connections that were accepted before the node serves them. They are not read yet.
         var early: [(transport: Confined<any Transport>, listener: Entrance)] = []
         var servesAll = false
@@ -69,18 +70,26 @@ package final class Listeners: Sendable {
     package var isServing: Bool { state.withLock { $0.servesAll } }
 
     /// Opens a listener, and returns its address with the real port. Each loop must have its `LoopConnections`.
-    package func open(_ listener: Entrance, at address: SocketAddress, on network: any Network) throws(StartFailure)
-        -> SocketAddress
-    {
+    package func open(
+        _ entrance: Entrance, as service: OpenPort.Service, for listener: Listener, at address: SocketAddress,
+        on network: any Network
+    ) throws(StartFailure) -> SocketAddress {
         clientLimits.update(replicas.setting(ClientLimits.key) ?? "")
         do throws(NetworkError) {
-            let socket = try network.listen(address) { self.accept($0, listener) }
+            let socket = try network.listen(address) { self.accept($0, entrance) }
             state.withLock { $0.sockets.append(socket) }
+            register(OpenPort(service, listener: listener, address: socket.address))
             return socket.address
         } catch {
-            throw .network("\(listener.name)://\(address.host):\(address.port)", error)
+            throw .network("\(entrance.name)://\(address.host):\(address.port)", error)
         }
     }
+
+    /// Every listening socket of the node.
+    package var openPorts: [OpenPort] { state.withLock { $0.ports } }
+
+    /// Adds a port to `openPorts`. Only the HTTP listeners, which open before the broker exists, call this directly.
+    package func register(_ port: OpenPort) { state.withLock { $0.ports.append(port) } }
 
     private func accept(_ transport: any Transport, _ listener: Entrance) {
         let confined = Confined(transport, to: transport.loop)

@@ -218,6 +218,7 @@ package final class MetadataDriver {
     /// rely.
     func append(_ records: [VersionedRecord], completion: @escaping (MetadataFailure?) -> Void) {
         guard isActive else { return completion(.notController) }
+        let records = records + controller.guestPolicyRecords(for: records)
         let changed = changedTopics(by: records.map(\.record))
         append(records.map(\.plain), isControl: false, changed: changed, completion: completion)
     }

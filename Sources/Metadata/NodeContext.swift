@@ -17,6 +17,7 @@ package final class NodeContext: Sendable {
     package let configuration: NodeConfiguration
     package let identity: MetaProperties
     package let logger: Logger
+    package let audit: AuditLog
     /// The authorizer; nil for a node without one.
     package let access: NodeAccess?
     /// TLS and logins of the listeners; nil if all are plain.
@@ -45,12 +46,13 @@ package final class NodeContext: Sendable {
 
     package init(
         environment: Environment, configuration: NodeConfiguration, identity: MetaProperties, logger: Logger,
-        access: NodeAccess? = nil, security: (any ListenerSecurity)? = nil
+        audit: AuditLog, access: NodeAccess? = nil, security: (any ListenerSecurity)? = nil
     ) {
         self.environment = environment
         self.configuration = configuration
         self.identity = identity
         self.logger = logger
+        self.audit = audit
         self.access = access
         self.security = security
     }

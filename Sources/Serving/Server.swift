@@ -30,7 +30,7 @@ package final class Server: Sendable {
     let sampleHistory = SampleHistory()
     /// The metrics that clients push.
     package let telemetry = Mutex(TelemetryTable())
-    let listeners: Listeners
+    package let listeners: Listeners
     let groupDrivers: PerLoop<CoordinatorDriver<GroupCoordinator>>
     let transactionDrivers: PerLoop<CoordinatorDriver<TransactionCoordinator>>
     let shareLoops: ShareLoops
@@ -105,7 +105,9 @@ package final class Server: Sendable {
         ) {
             KafkaSession($0, self.shards[$0.owner.loop.index].value, kind)
         }
-        let address = try listeners.open(entrance, at: configuration.address(of: listener), on: node.network(of: name))
+        let address = try listeners.open(
+            entrance, as: kind == .controller ? .controller : .kafka, for: listener, at: configuration.address(of: listener),
+            on: node.network(of: name))
         openAddresses.withLock { $0.append(address) }
         return address.port
     }

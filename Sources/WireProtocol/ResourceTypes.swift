@@ -1,6 +1,8 @@
 // Types of resources that only Martlet has (Docs/decisions/0006). DescribeConfigs returns them as configurations.
 
 extension DescribeConfigsRequest {
+    /// The open ports of this broker.
+    package static let portsType: Int8 = 116
     /// The plan of the balance, which the active controller has.
     package static let balanceType: Int8 = 117
     /// The delayed records of a topic. IncrementalAlterConfigs cancels them.

@@ -120,7 +120,7 @@ def test_guest_logs_in_but_not_at_a_node_with_an_authorizer(make_amqp):
     amqp.stop()
     amqp.log.unlink()
     guarded = make_amqp("authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-                        "super.users=User:ANONYMOUS")
+                        "super.users=User:ANONYMOUS", "martlet.amqp.default.user=guest")
     with pytest.raises(ProbableAuthenticationError):
         connect(guarded)
     assert "guest cannot log in at a node with an authorizer" in guarded.log.read_text()

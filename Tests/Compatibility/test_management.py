@@ -231,7 +231,7 @@ def test_another_web_site_can_do_nothing(api):
     api("GET", "queues", headers={"X-Forwarded-For": "192.0.2.1"}, expect=401)
     api("PUT", "users/keda", {"password": "keda", "tags": "monitoring"})
     assert api("GET", "queues", user="keda", headers={"Host": "rabbitmq.default.svc"}) == []
-    assert ask(api.port, "/")[1]["Location"] == "console/" and ask(api.port, "/console/queues")[0] == 200
+    assert ask(api.port, "/")[1]["Location"] == "console/" and ask(api.port, "/console/login")[0] == 200
 
 
 def test_topic_rights_operator_policies_and_the_type_of_a_virtual_host_count(amqp, api):

@@ -13,8 +13,7 @@ RUN apt-get update \
     && chgrp 0 /etc/martlet/server.properties
 USER 1000
 # The file of the package listens on localhost, which nobody outside of a container reaches.
-ENV KAFKA_LISTENERS=PLAINTEXT://:9092 KAFKA_LOG_DIRS=/data/logs MARTLET_ADMIN_LISTENER=http://0.0.0.0:9644 \
-    MARTLET_AMQP_LISTENERS=AMQP://:5672 MARTLET_AMQP_GUEST_REMOTE=true MARTLET_MANAGEMENT_LISTENER=http://:15672
+ENV KAFKA_LISTENERS=PLAINTEXT://:9092 KAFKA_LOG_DIRS=/data/logs MARTLET_IMAGE_DEFAULTS=true
 EXPOSE 5672 9092 9644 15672
 VOLUME /data
 WORKDIR /data

@@ -20,9 +20,9 @@ package struct ManagementCall: Sendable {
     /// A broker reads 1 MiB of such a request.
     fileprivate static let bodyMax = 1_000_000
 
-    private let method: Method
-    private let target: String
-    fileprivate let body: String
+    package let method: Method
+    package let target: String
+    package let body: String
 
     /// `path` is what follows `/api`, in its parts.
     package init(_ method: Method, _ path: [String], query: [(name: String, value: String)] = [], body: Json? = nil) {
@@ -79,7 +79,14 @@ extension WaitingClient {
             throw .refused(
                 .unsupportedVersion, "the broker has no management API: it runs Apache Kafka or an older release of Martlet")
         }
-        guard let body = reply.utf8.count <= 4 ? .null : try? JsonReader.read(ByteSlice(Array(reply.utf8.dropFirst(4)))) else {
+        return try ManagementCall.result(status: status, body: Array(reply.utf8.dropFirst(4)))
+    }
+}
+
+extension ManagementCall {
+    /// Parses a response, and throws for an error status as `manage` describes.
+    package static func result(status: Int, body bytes: [UInt8]) throws(ClientError) -> JsonValue {
+        guard let body = bytes.isEmpty ? .null : try? JsonReader.read(ByteSlice(bytes)) else {
             throw .refused(.corruptMessage, "the response of the broker is no JSON")
         }
         guard status >= 400 else { return body }

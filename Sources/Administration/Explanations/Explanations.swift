@@ -24,6 +24,7 @@ struct Explanations {
         (DescribeConfigsRequest.connectionsType, byName(ConnectionExplanation.explain)),
         (DescribeConfigsRequest.eventsType, byName(EventExplanation.explain)),
         (DescribeConfigsRequest.rejectionsType, byName(RejectionExplanation.explain)),
+        (DescribeConfigsRequest.portsType, byName(PortReport.explain)),
         (DescribeConfigsRequest.amqpType, byName(AmqpManagement.explain)),
         (DescribeConfigsRequest.bucketType, byName(BucketExplanation.explain)),
         (DescribeConfigsRequest.balanceType, byName(BalanceExplanation.explain)),

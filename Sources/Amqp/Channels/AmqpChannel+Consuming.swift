@@ -31,7 +31,7 @@ extension AmqpChannel {
             throw AmqpError(.notAllowed, "attempt to reuse consumer tag '\(tag)'")
         }
         guard subscription.queue != AmqpChannel.replyQueue else { return try consumeReplies(subscription, tag: tag, method) }
-        let queue = try queue(subscription.queue)
+        let queue = try queue(subscription.queue, for: .basicConsume)
         let consumer = try Consumer(subscription, tag: tag, self, queue)
         try host.requireRoom(Consumer.weight)
         ask(.consume(consumer.terms), of: queue, method) { [self] answer throws(AmqpError) in
@@ -162,7 +162,7 @@ extension AmqpChannel {
     }
 
     func get(from name: Name, needsAcknowledgement: Bool, _ method: ClientMethod) throws(AmqpError) {
-        let queue = try queue(name)
+        let queue = try queue(name, for: .basicGet)
         guard queue.declared.kind != .stream else {
             throw AmqpError(.notImplemented, "basic.get not supported by stream queues \(queue.title)")
         }

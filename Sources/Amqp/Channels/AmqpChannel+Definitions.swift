@@ -32,7 +32,7 @@ extension AmqpChannel {
             _ = try virtualHost.exchange(declaration.name)
             return respond(to: method)
         }
-        try client.require(.configure, .exchange(declaration.name))
+        try client.require(.configure, .exchange(declaration.name), for: .exchangeDeclare)
         let made = try Exchange(declaration)
         if made.isDelayed, let gap = host.node.featureGaps[.delaysAndIds], gap.isCertain {
             throw AmqpError(.preconditionFailed, "no delayed exchange can be declared until \(gap.end)")
@@ -44,8 +44,8 @@ extension AmqpChannel {
         }
         try virtualHost.requireFree(made.name, "exchange")
         if let alternate = made.alternate {
-            try client.require(.read, .exchange(made.name))
-            try client.require(.write, .exchange(alternate))
+            try client.require(.read, .exchange(made.name), for: .exchangeDeclare)
+            try client.require(.write, .exchange(alternate), for: .exchangeDeclare)
         }
         try host.requireRoom(made.weight)
         var table = declaration.table
@@ -60,7 +60,7 @@ extension AmqpChannel {
         guard !name.hasPrefix("amq.") else {
             throw AmqpError(.accessRefused, "deletion of system \(Title.exchange(name, in: virtualHost.name)) not allowed")
         }
-        try client.require(.configure, .exchange(name))
+        try client.require(.configure, .exchange(name), for: .exchangeDelete)
         guard let exchange = virtualHost.exchanges[name] else { return respond(to: method) }
         guard !ifUnused || !exchange.isBound else { throw AmqpError(.preconditionFailed, "\(exchange.title) in use") }
         var change = DefinitionChange()
@@ -77,9 +77,9 @@ extension AmqpChannel {
     }
 
     /// Returns a queue that the client reads.
-    func queue(_ given: Name) throws(AmqpError) -> QueueDefinition {
+    func queue(_ given: Name, for method: AuditedMethod) throws(AmqpError) -> QueueDefinition {
         let name = try queueName(given)
-        try client.require(.read, .queue(name))
+        try client.require(.read, .queue(name), for: method)
         return try virtualHost.queue(name, for: client)
     }
 
@@ -103,7 +103,7 @@ extension AmqpChannel {
         declaration = virtualHost.withUsualType(declaration)
         host.count(.queueDeclared)
         if !isNamed { declaration.name = host.makeName("amq.gen-") }
-        try client.require(.configure, .queue(declaration.name))
+        try client.require(.configure, .queue(declaration.name), for: .queueDeclare)
         let settings = try QueueSettings(declared: declaration, isNamed: isNamed)
         if isNamed, virtualHost.queues[declaration.name] == nil { try virtualHost.requireFree(declaration.name, "queue") }
         // An exclusive queue ends with its connection in any case.
@@ -137,8 +137,8 @@ extension AmqpChannel {
             return respond(to: method, declared: known.name, Answer())
         }
         if let exchange = settings.deadLetterExchange {
-            try client.require(.read, .queue(declaration.name))
-            try client.require(.write, .exchange(exchange))
+            try client.require(.read, .queue(declaration.name), for: .queueDeclare)
+            try client.require(.write, .exchange(exchange), for: .queueDeclare)
         }
         try host.requireRoom(2048 + declaration.arguments.weight)
         try commit(creation(of: declaration, settings), method) { [self] () throws(AmqpError) in
@@ -184,7 +184,7 @@ extension AmqpChannel {
     }
 
     func purge(_ name: Name, _ method: ClientMethod) throws(AmqpError) {
-        let queue = try queue(name)
+        let queue = try queue(name, for: .queuePurge)
         guard queue.declared.kind != .stream else {
             throw AmqpError(.notImplemented, "queue.purge not supported by stream queues \(queue.title)")
         }
@@ -197,7 +197,7 @@ extension AmqpChannel {
     /// Responds with the number of its ready messages. It is no error if there is no such queue.
     func deleteQueue(_ given: Name, ifUnused: Bool, ifEmpty: Bool, _ method: ClientMethod) throws(AmqpError) {
         let name = try queueName(given)
-        try client.require(.configure, .queue(name))
+        try client.require(.configure, .queue(name), for: .queueDelete)
         guard virtualHost.queues[name] != nil else { return respond(to: method) { $0.writeInteger(UInt32(0)) } }
         let queue = try virtualHost.queue(name, for: client)
         let delete = { [self] (answer: Answer?) throws(AmqpError) in
@@ -221,7 +221,7 @@ extension AmqpChannel {
     // MARK: Bindings
 
     /// Returns a binding that the client may make or remove. An empty key beside an empty name of a queue stands for that name, too.
-    func checked(_ given: BindingDeclaration) throws(AmqpError) -> Binding {
+    func checked(_ given: BindingDeclaration, isUnbind: Bool) throws(AmqpError) -> Binding {
         var binding = given
         binding.source = given.source.withoutLineEnds
         switch given.destination {
@@ -231,9 +231,14 @@ extension AmqpChannel {
             if name.isEmpty, given.key.isEmpty { binding.key = try queueName(name) }
         }
         guard !binding.source.isEmpty, binding.destination != .exchange("") else { throw VirtualHost.defaultExchangeError }
-        try client.require(.write, binding.destination)
-        try client.require(.read, .exchange(binding.source))
-        try client.require(.read, keys: [binding.key], of: binding.source)
+        let method: AuditedMethod =
+            switch binding.destination {
+            case .queue: isUnbind ? .queueUnbind : .queueBind
+            case .exchange: isUnbind ? .exchangeUnbind : .exchangeBind
+            }
+        try client.require(.write, binding.destination, for: method)
+        try client.require(.read, .exchange(binding.source), for: method)
+        try client.require(.read, keys: [binding.key], of: binding.source, for: method)
         return Binding(binding)
     }
 

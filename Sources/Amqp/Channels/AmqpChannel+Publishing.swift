@@ -100,7 +100,7 @@ extension AmqpChannel {
     private func route(_ publication: Publication, _ content: Command.Content?) throws(AmqpError) -> RoutedMessage {
         guard !publication.isImmediate else { throw AmqpError(.notImplemented, "immediate=true") }
         let name = publication.exchange
-        try client.require(.write, .exchange(name))
+        try client.require(.write, .exchange(name), for: .basicPublish)
         if !name.isEmpty, case let exchange = try virtualHost.exchange(name), exchange.declaration.isInternal {
             throw AmqpError(.accessRefused, "cannot publish to internal \(exchange.title)")
         }
@@ -117,7 +117,7 @@ extension AmqpChannel {
                 if headers["BCC"] != nil { properties.headers?["BCC"] = nil }
                 if headers["x-death"] != nil { source = .republished }
             }
-            try client.require(.write, keys: keys + hidden, of: name)
+            try client.require(.write, keys: keys + hidden, of: name, for: .basicPublish)
             return RoutedMessage(
                 message: Message(exchange: name, keys: keys, properties, body: body, from: source),
                 isMandatory: publication.isMandatory,

@@ -2,6 +2,7 @@
 //
 // Owner: the loop of the queues.
 
+import Authorization
 import Basics
 import Bytes
 import Environment
@@ -29,6 +30,8 @@ struct ClientTerms: Sendable {
     var isCarrier = false
     /// Nil for an errand of the management API.
     var origin: ClientOrigin?
+    /// Nil if the audit log already has the request that opened this connection.
+    var audit: AmqpAudit?
 }
 
 /// What the management API shows of a connection.
@@ -73,6 +76,7 @@ final class AmqpClient {
     private struct Permission: Hashable {
         let kind: Rights.Kind
         let subject: Destination
+        let method: AuditedMethod
     }
 
     let id: UInt64
@@ -122,29 +126,45 @@ final class AmqpClient {
 
     // MARK: Rights
 
-    func require(_ kind: Rights.Kind, _ subject: Destination) throws(AmqpError) {
-        guard let rights = virtualHost.rights[terms.user] else { return terms.isTrusted ? () : try refuse(kind, subject) }
+    /// Throws unless the user has the permission, and writes the decision to the audit log.
+    func require(_ kind: Rights.Kind, _ subject: Destination, for method: AuditedMethod) throws(AmqpError) {
+        let rights = virtualHost.rights[terms.user]
+        let isAudited = terms.audit?.log.isConfigured ?? false
+        if rights == nil, terms.isTrusted, !isAudited { return }
         if allowed.revision != virtualHost.rightsRevision || allowed.permissions.count > AmqpClient.allowedMax {
             allowed = (virtualHost.rightsRevision, [])
         }
-        guard !allowed.permissions.contains(Permission(kind: kind, subject: subject)) else { return }
-        guard rights.allows(kind, subject.nameForRights) else { return try refuse(kind, subject) }
-        allowed.permissions.insert(Permission(kind: kind, subject: subject))
+        let permission = Permission(kind: kind, subject: subject, method: method)
+        guard !allowed.permissions.contains(permission) else { return }
+        let isAllowed = rights?.allows(kind, subject.nameForRights) ?? terms.isTrusted
+        audit(permission, isAllowed: isAllowed, rule: rights == nil && isAllowed ? "default or super user" : "vhost permissions")
+        guard isAllowed else {
+            let title = if case .queue = subject { Title.queue } else { Title.exchange }
+            throw AmqpError(
+                .accessRefused,
+                "\(kind) access to \(title(subject.nameForRights, virtualHost.name)) refused for user '\(terms.user)'")
+        }
+        if method.isPerMessage || !isAudited { allowed.permissions.insert(permission) }
     }
 
     /// Throws unless the user may publish or bind with these keys.
-    func require(_ kind: Rights.Kind, keys: [Name], of name: Name) throws(AmqpError) {
+    func require(_ kind: Rights.Kind, keys: [Name], of name: Name, for method: AuditedMethod) throws(AmqpError) {
         guard !virtualHost.topicRights.isEmpty, let rights = virtualHost.topicRights[[terms.user, name]],
             let exchange = virtualHost.exchanges[name], exchange.kind == .topic,
             let key = keys.first(where: { !rights.allows(kind, $0) })
         else { return }
+        audit(Permission(kind: kind, subject: .exchange(name), method: method), isAllowed: false, rule: "topic permissions")
         throw AmqpError(.accessRefused, "\(kind) access to topic '\(key)' in \(exchange.title) refused for user '\(terms.user)'")
     }
 
-    private func refuse(_ kind: Rights.Kind, _ subject: Destination) throws(AmqpError) {
-        let title = if case .queue = subject { Title.queue } else { Title.exchange }
-        throw AmqpError(
-            .accessRefused, "\(kind) access to \(title(subject.nameForRights, virtualHost.name)) refused for user '\(terms.user)'")
+    private func audit(_ permission: Permission, isAllowed: Bool, rule: String) {
+        let name = permission.subject.nameForRights
+        let resource: AmqpAudit.Resource =
+            if case .queue = permission.subject { .queue(name, in: virtualHost.name) } else {
+                .exchange(name, in: virtualHost.name)
+            }
+        terms.audit?.record(
+            "\(permission.kind)".uppercased(), resource, request: permission.method.rawValue, isAllowed: isAllowed, rule: rule)
     }
 
     /// Ends the connection if its virtual host is gone, or all rights of its user there.

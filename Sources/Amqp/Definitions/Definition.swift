@@ -10,6 +10,7 @@
 //     operator-policy/HOST/NAME                      the same
 //     rights/HOST/USER                               a table: configure, write, read
 //     topic-rights/HOST/USER/EXCHANGE                a table: write, read
+//     guest-policy                                   written by the controller, see `GuestPolicy`
 //
 // Any other queue is a topic, whose key `martlet.amqp.declaration` has its table. A binding counts only while both ids are those of its ends,
 // so that it never outlives one of them.

@@ -1,6 +1,6 @@
 // Who may log in by AMQP, and in which virtual hosts. The users are those of the cluster: by SCRAM's stored keys, by the passwords of the
 // listeners with PLAIN, or by a certificate. Beside them there are users of AMQP alone, which are definitions, and one default user, `guest`
-// unless another is named.
+// unless another is named. A secured node has no implicit `guest`: see `GuestAccess`.
 //
 // Any thread may call.
 
@@ -38,8 +38,29 @@ struct Accounts: Sendable {
     init(_ replicas: ReplicaService) { self.replicas = replicas }
 
     private var configuration: NodeConfiguration { replicas.node.configuration }
-    private var defaultUser: String { configuration["martlet.amqp.default.user"] ?? "" }
+    private var configuredDefaultUser: String { configuration["martlet.amqp.default.user"] ?? "" }
+    /// Empty if there is none.
+    private var defaultUser: String { configuredDefaultUser == "guest" && guestAccess == .disabled ? "" : configuredDefaultUser }
     var defaultHost: Name { Name((configuration["martlet.amqp.default.vhost"] ?? "/").utf8) }
+
+    var guestAccess: GuestAccess {
+        guard configuration.isSecured else { return .unsecuredNode }
+        if configuredDefaultUser == "guest", configuration.hasExplicitDefaultUser { return .configured }
+        let isUndecided = !configuredDefaultUser.isEmpty && replicas.image.guestPolicy == .legacy
+        return isUndecided && hasGuestAccount ? .legacy : .disabled
+    }
+
+    /// Whether `guest` has a way to log in, provided that `guestAccess` allows it.
+    var hasGuestAccount: Bool {
+        if definition(of: "guest")?["password_hash"]?.string?.isEmpty == false { return true }
+        guard configuredDefaultUser == "guest" else { return false }
+        guard let access = replicas.node.access else { return true }
+        return access.policy.superUsers.contains(Principal(user: "guest"))
+            || ["/", defaultHost].contains { hasRights("guest", in: $0) }
+    }
+
+    /// A SCRAM or PLAIN user named `guest` was created on purpose, and is never disabled.
+    func isDisabled(_ user: Name) -> Bool { user == "guest" && guestAccess == .disabled && !hasClusterPassword(user) }
 
     /// `principal` is what TLS has found out. `isLocal`: the client is on the machine of the node.
     func check(_ claim: Claim, principal: Principal, isLocal: Bool) -> Verdict {
@@ -49,6 +70,7 @@ struct Accounts: Sendable {
         guard let name = String(validating: user.bytes, as: UTF8.self), !name.isEmpty else {
             return .refused(Accounts.wrongPassword)
         }
+        guard !isDisabled(user) else { return .refused(GuestAccess.disabledReason) }
         guard name != "guest" || isLocal || configuration.bool("martlet.amqp.guest.remote") else {
             return .refused("guest logs in only from the machine of the node: add a user, or set martlet.amqp.guest.remote=true")
         }
@@ -95,7 +117,7 @@ struct Accounts: Sendable {
         return Set(names.filter { !$0.isEmpty }.map { Name(cutting: $0) })
     }
 
-    func isDefault(_ user: Name) -> Bool { user.bytes.elementsEqual(defaultUser.utf8) }
+    func isDefault(_ user: Name) -> Bool { !user.isEmpty && user.bytes.elementsEqual(defaultUser.utf8) }
 
     /// Whether the configuration or `martlet user` sets the password, so that no definition can.
     func hasFixedPassword(_ user: Name) -> Bool {

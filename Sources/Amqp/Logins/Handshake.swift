@@ -1,5 +1,6 @@
 // The beginning of a connection: the protocol header, the login, the limits, and the virtual host.
 
+import Authorization
 import Basics
 import Bytes
 
@@ -26,6 +27,10 @@ struct Handshake {
 
     private var awaited = Awaited.login
     private let accounts: Accounts
+    private let auditLog: AuditLog
+    private var source: AuditSource
+    /// The user name that the client has sent, before it is checked.
+    private var claimedUser: Name = ""
     private(set) var mechanism: Name = ""
     /// What is kept of those that the client has sent.
     private(set) var properties: FieldTable = [:]
@@ -37,7 +42,11 @@ struct Handshake {
     /// What only the log says of a refused login.
     private(set) var loginProblem: String?
 
-    init(_ accounts: Accounts) { self.accounts = accounts }
+    init(_ accounts: Accounts, auditLog: AuditLog, source: AuditSource) {
+        self.accounts = accounts
+        self.auditLog = auditLog
+        self.source = source
+    }
 
     var isComplete: Bool { awaited == .nothing }
 
@@ -60,7 +69,9 @@ struct Handshake {
         case (.login, .startOk(let properties, let mechanism, let response), 0):
             read(properties)
             (awaited, self.mechanism) = (.verdict, mechanism)
-            return .check(Handshake.claim(mechanism, response))
+            let claim = Handshake.claim(mechanism, response)
+            if case .password(let user, _) = claim { claimedUser = user }
+            return .check(claim)
         case (.limits, .tuneOk(let channels, let frame, let seconds), 0):
             guard (1...Handshake.offer.channels).contains(channels),
                 (Handshake.frameMin...Int(Handshake.offer.frame)).contains(Int(frame))
@@ -75,7 +86,11 @@ struct Handshake {
             return .nothing
         case (.virtualHost, .open(let name), 0):
             terms.virtualHost = name
-            if let error = accounts.admissionError(terms) {
+            let error = accounts.admissionError(terms)
+            terms.audit?.record(
+                "CONNECT", .virtualHost(name), request: "connection.open", isAllowed: error == nil,
+                rule: error?.explanation ?? "vhost access")
+            if let error {
                 loginProblem = "\(error.explanation); see martlet amqp vhost add, and martlet amqp rights set"
                 throw error.at(command.method.id)
             }
@@ -95,11 +110,13 @@ struct Handshake {
         self.properties = properties.summary + ["capabilities": .table(properties["capabilities"]?.table?.summary ?? [:])]
         let said = (["connection_name", "product", "version"] as [Name]).map { properties[$0]?.name?.description ?? "" }
         software = ClientSoftware(clientId: said[0], name: said[1], version: said[2])
+        source.clientId = said[0]
     }
 
     /// Returns the response to a good login.
     mutating func logIn(_ user: Name) -> ByteSlice {
         (terms.user, terms.isTrusted, awaited, takesErrors) = (user, accounts.isTrusted(user), .limits, false)
+        terms.audit = AmqpAudit(log: auditLog, user: user, source: source)
         terms.isImpersonator = accounts.tags(of: user).contains("impersonator")
         return Frame.method(MethodId(10, 30), on: 0) {
             $0.writeInteger(Handshake.offer.channels)
@@ -110,6 +127,8 @@ struct Handshake {
 
     mutating func refuse(_ reason: String) -> AmqpError {
         loginProblem = reason
+        AmqpAudit(log: auditLog, user: claimedUser, source: source).recordRefusedLogin(
+            request: "connection.start-ok", reason: reason)
         return AmqpError(
             .accessRefused, "Login was refused using authentication mechanism \(mechanism). For details see the broker logfile.")
     }

@@ -103,6 +103,7 @@ extension ApiCall {
 
     func putUser() throws {
         guard !names[0].isEmpty else { throw ManagementProblem.invalid("a user needs a name") }
+        guard !accounts.isDisabled(names[0]) else { throw ManagementProblem.invalid(GuestAccess.disabledReason) }
         // Programs send back the empty hash that they have read; a command means it.
         if caller.name.isEmpty, query["imported"] == nil, body["password_hash"]?.string == "",
             accounts.otherUsers.contains(names[0])

@@ -166,6 +166,7 @@ final class ApiCall {
     func openErrand(isCarrier: Bool = false) throws -> Errand {
         var terms = ClientTerms(user: caller.name, virtualHost: try virtualHost().name, isTrusted: caller.isTrusted)
         terms.isCarrier = isCarrier
+        terms.audit = caller.audit
         terms.isImpersonator = isCarrier || caller.name.isEmpty || caller.tags.contains("impersonator")
         if let error = accounts.admissionError(terms) { throw error }
         let made = Errand(terms, host) { self.finish(.failure(.of($0))) }

@@ -106,6 +106,12 @@ final class Import {
 
     private func plan(_ step: inout Step) throws {
         let object = step.body
+        // Every stock RabbitMQ export has guest as an administrator. It must not gain anything on a secured node.
+        let user =
+            step.list == "users" ? object["name"] : ["permissions", "topic_permissions"].contains(step.list) ? object["user"] : nil
+        if user?.name == "guest", [.disabled, .legacy].contains(call.accounts.guestAccess) {
+            throw ManagementProblem.invalid("a secured node does not import guest; set martlet.amqp.default.user=guest to keep it")
+        }
         switch step.list {
         case "vhosts":
             if object["limits"].map({ !$0.items.isEmpty || $0.table?.fields.isEmpty == false }) ?? false {

@@ -26,6 +26,9 @@ package struct ManagementRequest: Sendable {
         (self.method, path, self.body) = (method, parts.map(DefinitionKey.unescaped), body)
         query = Dictionary(pairs) { first, _ in first }
     }
+
+    /// The path in its canonical encoding, with each part cut to the longest valid name.
+    var auditedPath: String { "/api/" + path.map { DefinitionKey.escaped(Array($0.prefix(255))) }.joined(separator: "/") }
 }
 
 package struct ManagementResponse: Sendable {
@@ -76,11 +79,14 @@ package struct ApiUser: Sendable {
     var name: Name = ""
     var tags: [String]
     var isTrusted = true
+    /// Nil for a Kafka client, whose request the authorizer has audited.
+    var audit: AmqpAudit?
 
     /// A client of Kafka's protocol. It reads all but the hashes of passwords.
     package init(mayChange: Bool) { tags = [mayChange ? Role.administrator.rawValue : Role.monitoring.rawValue] }
 
-    init(_ name: Name, _ accounts: Accounts) {
+    init(_ name: Name, _ accounts: Accounts, audit: AmqpAudit) {
+        self.audit = audit
         (self.name, tags, isTrusted) = (name, accounts.tags(of: name), accounts.isTrusted(name))
     }
 

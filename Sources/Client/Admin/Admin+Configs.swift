@@ -21,6 +21,8 @@ package enum ConfigResource: Hashable, Sendable {
     case events(NodeId)
     /// The recent requests that a Martlet broker rejected since a client lacked a right.
     case rejections(NodeId)
+    /// The open ports of a Martlet broker.
+    case ports(NodeId)
     /// Which metrics clients shall push, by the name of the subscription.
     case subscription(String)
     /// A request of the management API of AMQP, by its method and target.
@@ -41,6 +43,7 @@ package enum ConfigResource: Hashable, Sendable {
         case .connections: DescribeConfigsRequest.connectionsType
         case .events: DescribeConfigsRequest.eventsType
         case .rejections: DescribeConfigsRequest.rejectionsType
+        case .ports: DescribeConfigsRequest.portsType
         case .subscription: 16
         case .amqp: DescribeConfigsRequest.amqpType
         case .bucket: DescribeConfigsRequest.bucketType
@@ -54,7 +57,7 @@ package enum ConfigResource: Hashable, Sendable {
             .amqp(let name), .bucket(let name):
             name
         case .broker(let id): id.map { "\($0)" } ?? ""
-        case .metrics(let id), .connections(let id), .events(let id), .rejections(let id): "\(id)"
+        case .metrics(let id), .connections(let id), .events(let id), .rejections(let id), .ports(let id): "\(id)"
         case .balance: ""
         }
     }
@@ -66,7 +69,7 @@ package enum ConfigResource: Hashable, Sendable {
         case .group(let name), .shareRecords(let name, _): "group '\(name)'"
         case .broker(nil): "the default of all brokers"
         case .broker(let id?), .metrics(let id), .clientMetrics(_, let id), .connections(let id), .events(let id),
-            .rejections(let id):
+            .rejections(let id), .ports(let id):
             "broker \(id)"
         case .subscription(let name): "subscription '\(name)'"
         case .amqp: "the definitions of AMQP"
@@ -79,7 +82,7 @@ package enum ConfigResource: Hashable, Sendable {
     var destination: Destination {
         switch self {
         case .broker(let id?), .metrics(let id), .shareRecords(_, let id), .clientMetrics(_, let id), .connections(let id),
-            .events(let id), .rejections(let id), .balance(let id):
+            .events(let id), .rejections(let id), .ports(let id), .balance(let id):
             .node(id)
         case .topic, .group, .broker, .subscription, .amqp, .bucket: .any
         }

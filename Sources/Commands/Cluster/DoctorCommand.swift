@@ -12,10 +12,14 @@ package enum DoctorCommand {
     package static let spec = CommandSpec(
         name: "doctor", summary: "Find what makes a cluster unsafe, with the command that mends it.",
         details: """
+            Lists the open ports of each broker and who can use them.
             Checks who may connect, how many copies of records there are, and what a failure or a typing mistake would cost. It changes nothing.
             The exit code is 1 if records or the cluster are at risk, and 0 if there is only advice.
             """,
-        options: [CommandSpec.outputOption],
+        options: [
+            OptionSpec("--ports", "Print only the open ports. With -o json, print them instead of the findings."),
+            CommandSpec.outputOption,
+        ],
         examples: [("martlet doctor", "check the cluster"), ("martlet doctor -o json", "print the findings as JSON")],
         runForCode: run)
 
@@ -32,7 +36,12 @@ package enum DoctorCommand {
     @Sendable private static func run(_ arguments: Arguments) throws -> Int32 {
         let json = try arguments.wantsJson()
         let session = try Session(arguments)
-        let findings = try DoctorChecks(session).findings
+        let ports: [PortInfo] = try session.admin { $0.listPorts(completion: $1) }
+        if arguments.has("--ports") {
+            if json { try Json.array(ports.map(portJson)).print() } else { try TextTable.printText(portTable(ports)) }
+            return 0
+        }
+        let findings = try DoctorChecks(session, ports: ports).findings
         let code: Int32 = findings.contains(where: \.isRisk) ? 1 : 0
         if json {
             let rows = findings.map { finding in
@@ -47,8 +56,26 @@ package enum DoctorCommand {
         if findings.isEmpty { session.printDiagnostic("no unsafe settings were found") }
         let ordered = findings.filter(\.isRisk) + findings.filter { !$0.isRisk }
         let text = ordered.map { "\($0.isRisk ? "RISK  " : "ADVICE") \($0.text.printable)\n       \($0.remedy.printable)\n" }
-        try TextTable.printText(text.joined(separator: "\n"))
+        try TextTable.printText((text + (ports.isEmpty ? [] : [portTable(ports)])).joined(separator: "\n"))
         return code
+    }
+
+    private static func portTable(_ ports: [PortInfo]) -> String {
+        var table = TextTable("BROKER", "PORT", "SERVICE", "REACHABLE FROM", "TLS", "WHO CAN USE IT")
+        table.rows = ports.map { port -> [String] in
+            [
+                "\(port.broker)", port.address, port.service, port.isLocal ? "its machine" : "the network",
+                port.isEncrypted ? "yes" : "no", port.access,
+            ]
+        }
+        return table.text(withHeadings: true)
+    }
+
+    private static func portJson(_ port: PortInfo) -> Json {
+        .object([
+            ("broker", .int(port.broker.rawValue)), ("address", .string(port.address)), ("service", .string(port.service)),
+            ("local", .bool(port.isLocal)), ("tls", .bool(port.isEncrypted)), ("access", .string(port.access)),
+        ])
     }
 }
 
@@ -64,8 +91,10 @@ struct DoctorChecks {
     private let settings: [String: String]
     private let condition: ClusterCondition
     private let hasAuthorizer: Bool
+    private let ports: [PortInfo]
 
-    init(_ session: Session) throws {
+    init(_ session: Session, ports: [PortInfo]) throws {
+        self.ports = ports
         state = try ClusterState(session)
         let first = state.nodes.alive.first
         settings = try first.map { node in try session.admin { $0.describeConfigs(.broker(node), completion: $1) }.values } ?? [:]
@@ -73,7 +102,9 @@ struct DoctorChecks {
         hasAuthorizer = !(settings["authorizer.class.name"] ?? "").isEmpty
     }
 
-    var findings: [DoctorCommand.Finding] { currentProblems + access + copies + topics + mistakes + disks }
+    var findings: [DoctorCommand.Finding] {
+        Array([currentProblems, portProblems, access, copies, topics, mistakes, disks].joined())
+    }
 
     private func setting(_ key: String) -> String { settings[key] ?? "" }
 
@@ -98,17 +129,38 @@ struct DoctorChecks {
 
     // MARK: Who may connect
 
+    private var unreportedBrokers: [NodeId] { state.nodes.alive.filter { id in !ports.contains { $0.broker == id } } }
+
+    private var portProblems: [Finding] {
+        var found: [Finding] = []
+        for problem in ports.compactMap(\.problem) where !found.contains(where: { $0.kind == problem.kind }) {
+            let affected = DoctorChecks.names(ports.filter { $0.problem == problem }.map { "\($0.address) on broker \($0.broker)" })
+            found.append(Finding(isRisk: true, kind: problem.kind, text: "\(problem.text) (\(affected))", remedy: problem.remedy))
+        }
+        if !unreportedBrokers.isEmpty {
+            found.append(
+                Finding(
+                    isRisk: false, kind: "unknown-ports",
+                    text:
+                        "these brokers did not report their open ports: \(DoctorChecks.names(unreportedBrokers.map(\.description)))",
+                    remedy: "check their listeners by hand if they run Apache Kafka or an older release; otherwise try again"))
+        }
+        return found
+    }
+
     private var access: [Finding] {
         var found: [Finding] = []
         let listeners = setting("listeners").split(separator: ",").map(String.init)
         let remote = listeners.filter { !$0.contains("127.0.0.1") && !$0.contains("localhost") && !$0.contains("[::1]") }
-        let isRemote = !remote.isEmpty
+        let exposed = ports.filter { !$0.isLocal }
+        let isRemote = !remote.isEmpty || exposed.contains { ["kafka", "controller"].contains($0.service) }
         if !hasAuthorizer {
             found.append(
                 Finding(
                     isRisk: isRemote, kind: "open-to-everybody",
                     text: "whoever connects may read, change and delete everything"
-                        + (isRemote ? "" : "; only programs on the same machine can connect"),
+                        + (isRemote || !exposed.isEmpty || !unreportedBrokers.isEmpty
+                            ? "" : "; only programs on the same machine can connect"),
                     remedy:
                         "set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer and super.users for each"
                         + " broker, then: martlet acl add --help"))

@@ -43,7 +43,12 @@ enum NodeHealth {
 
     private static func address(_ arguments: Arguments) throws -> SocketAddress {
         let key = NodeConfiguration.adminListenerKey
-        var values = parseEnvironment(Process.variables).filter { $0.key == key }
+        var values = parseEnvironment(Process.variables)
+        // The health check of an image must follow a mounted file that moves the listener.
+        if ImageDefaults.apply(to: Process.variables) {
+            values += ImageDefaults.configurationFiles.lazy.compactMap { try? BrokerOptions.read($0) }.first ?? []
+        }
+        values.removeAll { $0.key != key }
         if let given = arguments.value("--admin") {
             values.append(ConfiguredValue(key: key, value: given, origin: .flag, source: "--admin"))
         }

@@ -6,8 +6,8 @@ extension NodeConfiguration {
     /// Where the node serves metrics and health; nil if it does not.
     package var adminListener: Listener? { self[NodeConfiguration.adminListenerKey].flatMap(Listener.init) }
 
-    /// Whether the configuration sets the admin listener. The node starts without the default one if its port is in use.
-    package var asksForAdminListener: Bool { origin(of: NodeConfiguration.adminListenerKey) != .defaultValue }
+    /// Whether the configuration or the image sets the admin listener. The node starts without the default one if its port is in use.
+    package var asksForAdminListener: Bool { configured[NodeConfiguration.adminListenerKey] != nil }
 
     package static let consoleKey = "martlet.console"
 
@@ -18,6 +18,29 @@ extension NodeConfiguration {
         return "This listener has the address \(address), which other machines may reach."
             + " Set \(NodeConfiguration.consoleKey)=all if they shall have the console, too, and let a proxy give them"
             + " HTTPS: this listener does not encrypt passwords."
+    }
+
+    package func servesConsole(at listener: Listener) -> Bool {
+        isBroker && self[NodeConfiguration.consoleKey] != "off" && consoleRejection(at: listener) == nil
+    }
+
+    package static let consoleListenerKey = "martlet.console.listener"
+
+    /// The Kafka listener through which the console reaches its broker: one that takes passwords, or else one without authentication.
+    /// Nil if there is none, or if `martlet.console.listener` names an unsuitable one.
+    package var consoleListener: Listener? {
+        // The inter-broker listener comes first: its addresses work from inside the cluster.
+        var candidates =
+            brokerListeners.filter { $0.name == interBrokerListener } + brokerListeners.filter { $0.name != interBrokerListener }
+        if let name = self[NodeConfiguration.consoleListenerKey]?.uppercased(), !name.isEmpty {
+            candidates.removeAll { $0.name != name }
+        }
+        let withPasswords = candidates.first { listener in
+            saslListeners.contains(listener.name)
+                && mechanisms(of: listener.name).contains { $0 == "PLAIN" || $0.hasPrefix("SCRAM-") }
+        }
+        return withPasswords
+            ?? candidates.first { !saslListeners.contains($0.name) && clientCertificates(for: $0.name) != "required" }
     }
 
     func checkHttpListeners() -> [ConfigurationProblem] {

@@ -1,7 +1,7 @@
 // The listeners of a node for AMQP 0-9-1. They have a key of their own, since clients of Kafka learn those of `listeners`.
 
 extension NodeConfiguration {
-    private static let amqpListenersKey = "martlet.amqp.listeners"
+    static let amqpListenersKey = "martlet.amqp.listeners"
     package static let amqpQueueBytesKey = "martlet.amqp.queues.max.bytes"
     /// The name of the listeners with TLS.
     static let secureAmqpName = "AMQPS"
@@ -10,7 +10,7 @@ extension NodeConfiguration {
     package var amqpListeners: [Listener] { isBroker ? list(NodeConfiguration.amqpListenersKey).compactMap(Listener.init) : [] }
 
     /// Whether somebody has asked for them. Else the node starts without one whose port is taken.
-    package var needsAmqpListeners: Bool { isAskedFor(NodeConfiguration.amqpListenersKey, inImages: "AMQP://:5672") }
+    package var needsAmqpListeners: Bool { isAskedFor(NodeConfiguration.amqpListenersKey) }
 
     package static let managementListenerKey = "martlet.management.listener"
 
@@ -20,11 +20,28 @@ extension NodeConfiguration {
         return self[NodeConfiguration.managementListenerKey].flatMap(Listener.init)
     }
 
-    package var needsManagementListener: Bool { isAskedFor(NodeConfiguration.managementListenerKey, inImages: "http://:15672") }
+    package var needsManagementListener: Bool { isAskedFor(NodeConfiguration.managementListenerKey) }
 
-    /// The container images have variables for AMQP, whether their users want it or not.
-    private func isAskedFor(_ key: String, inImages value: String) -> Bool {
-        origin(of: key) != .defaultValue && !(origin(of: key) == .environment && self[key] == value)
+    /// Images built from an earlier Dockerfile pass their defaults as variables, whether or not the user wants AMQP.
+    private func isAskedFor(_ key: String) -> Bool {
+        let isImageDefault =
+            origin(of: key) == .environment && ImageDefaults.settings.contains { $0.key == key && $0.value == self[key] }
+        return origin(of: key) != .defaultValue && !isImageDefault
+    }
+
+    /// Whether clients of the listener need SASL credentials or a certificate.
+    package func requiresAuthentication(_ listener: String) -> Bool {
+        saslListeners.contains(listener) || encryptedListeners.contains(listener) && clientCertificates(for: listener) == "required"
+    }
+
+    /// Whether the node has an authorizer, or any client listener that requires authentication.
+    package var isSecured: Bool {
+        hasAuthorizer || (brokerListeners + amqpListeners).contains { requiresAuthentication($0.name) }
+    }
+
+    /// Whether the operator has set the default AMQP user or its password.
+    package var hasExplicitDefaultUser: Bool {
+        ["martlet.amqp.default.user", "martlet.amqp.default.password"].contains { origin(of: $0) != .defaultValue }
     }
 
     func checkAmqpListeners() -> ConfigurationProblem? {

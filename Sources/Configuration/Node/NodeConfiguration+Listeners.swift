@@ -182,7 +182,7 @@ package struct Listener: Hashable, Sendable {
     package var isEverywhere: Bool { ["", "0.0.0.0", "::"].contains(host) }
 
     /// Whether only programs on the same machine reach it.
-    var isLocal: Bool { ["localhost", "::1"].contains(host) || host.hasPrefix("127.") }
+    package var isLocal: Bool { ["localhost", "::1"].contains(host) || host.hasPrefix("127.") }
 
     fileprivate var isIPv6: Bool { host.contains(":") }
     fileprivate var isIPv4: Bool {

@@ -104,8 +104,20 @@ package struct NodeConfiguration: Sendable {
             if before.origin == .file, value.origin == .file, before.value != value.value {
                 warnings.append("the file contains \(value.key) twice; \(value.source) counts, and \(before.source) is ignored")
             }
+            if before.origin == .file, value.origin == .environment, NodeConfiguration.widensAccess(value, over: before) {
+                warnings.append(
+                    "\(value.source) sets \(key)=\(value.value), overriding '\(before.value)' in \(before.source); unset the variable to"
+                        + " use the file's value")
+            }
         }
         configured[key] = value
+    }
+
+    /// Whether `value` opens a listener that `former` does not have, or lets `guest` log in from other machines.
+    private static func widensAccess(_ value: ConfiguredValue, over former: ConfiguredValue) -> Bool {
+        if value.key == "martlet.amqp.guest.remote" { return isTrue(value.value) && !isTrue(former.value) }
+        let addressKeys = ["listeners", adminListenerKey, amqpListenersKey, managementListenerKey]
+        return addressKeys.contains(value.key) && !Set(splitList(value.value)).isSubset(of: splitList(former.value))
     }
 
     private func located(_ problem: ConfigurationProblem) -> ConfigurationProblem {

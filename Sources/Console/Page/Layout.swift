@@ -28,7 +28,8 @@ enum Layout {
     }
 
     private static func header(_ page: Page, _ person: Person) -> Html {
-        let links = Page.Section.allCases.map { menuItem($0.rawValue, "\($0.address)", isCurrent: $0 == page.section) }
+        let sections: [Page.Section] = person.hasKafkaAccess ? Page.Section.allCases : [.queues]
+        let links = sections.map { menuItem($0.rawValue, "\($0.address)", isCurrent: $0 == page.section) }
         let user: Html =
             person.name.map { name in
                 "<div class=\"user\"><span>\(name)</span>\(ActionButton(title: "Log out", address: "logout").html(for: person))</div>"

@@ -9,17 +9,21 @@ import Http
 import WireProtocol
 
 struct ConsoleSession {
-    private static let cookie = "martlet"
-
     let people: People
     let activity: Activity
 
     /// Returns the response, and the time after which it may be sent.
     func respond(to request: HttpRequest, screen: String) -> (HttpResponse, Duration) {
-        let session = ConsoleSession.session(in: request.headers["cookie"])
+        let session = session(in: request.headers["cookie"])
         let form = request.method == .post ? Query(request.body.string) : nil
         if screen == "login", let form { return logIn(form, request) }
-        guard let person = people.person(session: session) else { return (loginNeeded(screen, request), .zero) }
+        let person: Person?
+        do {
+            person = try people.person(session: session)
+        } catch {
+            return (ConsoleResponse.plain(Problem("Your login cannot be checked: \(error)", status: 503)), .zero)
+        }
+        guard let person else { return (loginNeeded(screen, request), .zero) }
         if let form, form.exact("token") != person.formToken {
             return (
                 ConsoleResponse.plain(Problem("This form is too old. Open its page again. Nothing was changed.", status: 403)),
@@ -91,7 +95,7 @@ struct ConsoleSession {
             let text = "Too many logins were refused just now. Wait a few seconds, and try again."
             return (ConsoleResponse.plain(Problem(text, status: 429)), .zero)
         }
-        switch people.logIn(form["user"], form.exact("password")) {
+        switch people.logIn(form["user"], form.exact("password"), request: request) {
         case .success(let session):
             return (ConsoleResponse.redirect(LoginForm.address(after: form["next"]), [setCookie(session, request)]), .zero)
         case .failure(let rejection):
@@ -104,8 +108,8 @@ struct ConsoleSession {
 
     // MARK: Cookies
 
-    private static func session(in header: String?) -> String? {
-        let prefix = cookie + "="
+    private func session(in header: String?) -> String? {
+        let prefix = people.cookieName + "="
         let pairs = (header ?? "").split(separator: ";").map { String($0).trimmed }
         return pairs.first { $0.hasPrefix(prefix) }.map { String($0.dropFirst(prefix.count)) }
     }
@@ -114,6 +118,6 @@ struct ConsoleSession {
     private func setCookie(_ session: String, _ request: HttpRequest) -> (String, String) {
         let isSecure = request.headers["x-forwarded-proto"]?.lowercased() == "https"
         let end = session.isEmpty ? "; Max-Age=0" : ""
-        return ("Set-Cookie", "\(ConsoleSession.cookie)=\(session); HttpOnly; SameSite=Strict\(isSecure ? "; Secure" : "")\(end)")
+        return ("Set-Cookie", "\(people.cookieName)=\(session); HttpOnly; SameSite=Strict\(isSecure ? "; Secure" : "")\(end)")
     }
 }

@@ -4,6 +4,7 @@ import Basics
 import Channel
 import Client
 import Environment
+import Http
 import Security
 import Synchronization
 
@@ -31,17 +32,23 @@ final class People: Sendable {
 
     private let entry: ConsoleEntry
     private let environment: Environment
+    /// Set on the management port, where everyone logs in as a management API user.
+    private let managementAccount: ManagementAccount.Make?
     private let state = Mutex(State())
 
-    init(_ entry: ConsoleEntry, _ environment: Environment) {
+    init(_ entry: ConsoleEntry, _ environment: Environment, managementAccount: ManagementAccount.Make? = nil) {
+        self.managementAccount = managementAccount
         self.entry = entry
         self.environment = environment
     }
 
+    /// Browsers share cookies between the ports of a host, so each port has its own name.
+    var cookieName: String { managementAccount == nil ? "martlet" : "martlet-management" }
+
     /// The person with this session; without logins, everybody. Nil if a login is needed.
-    func person(session: String?) -> Person? {
+    func person(session: String?) throws(ClientError) -> Person? {
         let now = environment.clock.now
-        guard entry.asksForLogin else { return everybody }
+        guard entry.asksForLogin || managementAccount != nil else { return everybody }
         let (found, ended) = state.withLock { state -> (Person?, [Person]) in
             let ended = state.sessions.filter { $0.value.hasEnded(at: now) }
             for key in ended.keys { state.sessions[key] = nil }
@@ -50,6 +57,11 @@ final class People: Sendable {
             return (state.sessions[session]?.person, ended.map(\.value.person))
         }
         for person in ended { person.leave() }
+        // The API authenticates every request, so a changed password or tag must end the session as well.
+        if let session, let login = found?.management, try login.account.tags() != login.tags {
+            logOut(session)
+            return nil
+        }
         return found
     }
 
@@ -69,16 +81,32 @@ final class People: Sendable {
     // MARK: Logins
 
     /// Logs in at the node, as any client does, and returns the new session. Fails with a text for the person.
-    func logIn(_ user: String, _ password: String) -> Result<String, LoginRejection> {
+    func logIn(_ user: String, _ password: String, request: HttpRequest) -> Result<String, LoginRejection> {
         guard !user.isEmpty, !password.isEmpty else { return .failure(LoginRejection(text: "Enter your name and your password.")) }
         var rejection = LoginRejection(text: "The name or the password is wrong.")
+        var management: Person.ManagementLogin?
+        if let send = managementAccount?(user, password, request) {
+            let account = ManagementAccount(send: send, loop: environment.loops[0])
+            let tags: [String]?
+            do {
+                tags = try account.tags()
+            } catch {
+                return .failure(LoginRejection(text: "The broker cannot be reached: \(error)"))
+            }
+            guard let tags else {
+                return .failure(LoginRejection(text: "The name or the password is wrong, or the user has no management tag."))
+            }
+            management = Person.ManagementLogin(user: user, account: account, tags: tags)
+        }
         for mechanism in mechanisms {
-            let person = Person(entry, environment, account: SaslAccount(mechanism, user: user, password: password))
+            let person = Person(
+                entry, environment, account: SaslAccount(mechanism, user: user, password: password), management: management)
             guard let failure = person.connectionFailure() else { return .success(begin(person)) }
             person.leave()
             if !failure.isRefusedLogin { rejection = LoginRejection(text: "The broker cannot be reached: \(failure)") }
         }
-        return .failure(rejection)
+        guard let management else { return .failure(rejection) }
+        return .success(begin(Person(entry, environment, management: management)))
     }
 
     /// The mechanisms of the listener. Those that do not send the password come first.

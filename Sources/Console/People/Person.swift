@@ -12,17 +12,31 @@ import Security
 final class Person: WaitingClient {
     let timeout: Duration = .seconds(10)
 
+    /// A login on the management port.
+    struct ManagementLogin: Sendable {
+        let user: String
+        let account: ManagementAccount
+        /// The user's tags at login. The session ends when they change.
+        let tags: [String]
+    }
+
     /// Nil where nobody logs in.
     let name: String?
     /// Stands in every form, so that no other web site can send one.
     let formToken = Secret.make()
     let environment: Environment
+    let management: ManagementLogin?
+    /// False for a management user without access through a Kafka listener, who sees only the AMQP pages.
+    let hasKafkaAccess: Bool
     let lagMemory = LagMemory()
     private let client: Confined<ClusterClient>
 
     /// Makes the client on the only loop of `environment`.
-    init(_ entry: ConsoleEntry, _ environment: Environment, account: SaslAccount? = nil) {
-        name = account?.user
+    init(_ entry: ConsoleEntry, _ environment: Environment, account: SaslAccount? = nil, management: ManagementLogin? = nil) {
+        name = account?.user ?? management?.user
+        self.management = management
+        // An anonymous Kafka client can change everything, so among management users only administrators act as one.
+        hasKafkaAccess = account != nil || !entry.asksForLogin && management?.tags.contains("administrator") ?? true
         var network = environment.network
         if let encryption = entry.encryption { network = SecureNetwork(network, server: nil, client: encryption) }
         if let account { network = LoginNetwork(network, account) }

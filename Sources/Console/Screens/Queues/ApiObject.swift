@@ -90,7 +90,9 @@ extension Person {
         // Without its last part a path would be that of a list.
         guard !path.contains("") else { throw Problem("The address of this page lacks a name.", status: 404) }
         do throws(ClientError) {
-            return ApiObject(value: try manage(ManagementCall(method, path, query: query, body: body.map(Json.object))))
+            let call = ManagementCall(method, path, query: query, body: body.map(Json.object))
+            guard let management else { return ApiObject(value: try manage(call)) }
+            return ApiObject(value: try management.account.perform(call))
         } catch {
             guard case .refused(let code, let text) = error, code == .resourceNotFound || code == .invalidRequest else {
                 throw error

@@ -16,7 +16,7 @@ enum QueueList {
         let hosts: HostChoice
         do {
             hosts = try HostChoice(visit)
-        } catch ClientError.refused, is Problem {
+        } catch ClientError.refused where visit.person.hasKafkaAccess, is Problem where visit.person.hasKafkaAccess {
             return try QueueTopicList.show(visit)
         }
         let query = visit.query

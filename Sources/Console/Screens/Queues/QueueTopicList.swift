@@ -44,7 +44,8 @@ extension QueueReport {
     /// Those of the API's queues that are logs, by their topics. Whoever must not see a topic sees the rest.
     static func all(behind queues: [ApiObject], _ person: Person) -> [String: QueueReport] {
         let topics = queues.filter { $0["type"].text != "stream" }.map { $0["topic"].text }.filter { !$0.isEmpty }
-        guard !topics.isEmpty, let reports = try? all(QueueReport.queues(among: topics, person), person) else { return [:] }
+        guard person.hasKafkaAccess, !topics.isEmpty, let reports = try? all(QueueReport.queues(among: topics, person), person)
+        else { return [:] }
         return Dictionary(reports.map { ($0.topic, $0) }) { first, _ in first }
     }
 
