@@ -140,6 +140,13 @@ package struct FeatureGaps: Sendable, Equatable {
     }
 }
 
+extension BrokerImage {
+    /// Whether the broker runs a Martlet release that has `feature`.
+    package func supports(_ feature: ClusterFeature) -> Bool {
+        features[ClusterFeature.levelName]?.contains(feature.level) ?? false
+    }
+}
+
 extension ClusterImage {
     /// Returns the brokers, and the controllers among `voters`, sorted by id. A voter that never registered has never run, and the registration
     /// of a controller stays when it votes no more.

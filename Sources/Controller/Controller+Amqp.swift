@@ -79,7 +79,7 @@ extension Controller {
         (topic.name, topic.numPartitions, topic.replicationFactor) = (resource.name, 1, -1)
         // Clients of AMQP cannot ask for replicas, and expect that a queue outlives a node.
         if node.origin(of: "default.replication.factor") == .defaultValue {
-            let count = image.brokers.values.count { $0.knowsQueues && !$0.isShuttingDown && !$0.isCordoned }
+            let count = image.brokers.values.count { $0.knowsQueues && !$0.isCordoned }
             topic.replicationFactor = Int16(clamping: min(max(count, 1), 3))
             if count >= 3, layers(topic: [:])["min.insync.replicas"] == "1" { settings.append(("min.insync.replicas", "2")) }
         }

@@ -72,9 +72,9 @@ extension Controller {
         of partition: PartitionImage, _ topic: TopicImage, to target: [NodeId], mayChangeFactor: Bool
     ) throws(ApiError) -> PartitionChange {
         try checkManual([target], factor: nil, present: partition.replicas)
-        if queue(topic.name).isUsed {
-            try checkKnowQueues(target.filter { !partition.replicas.contains($0) }, .invalidReplicaAssignment)
-        }
+        try check(
+            requirements(ofTopic: topic.name), on: target.filter { !partition.replicas.contains($0) },
+            code: .invalidReplicaAssignment)
         // During a reassignment, the replication factor is that of its target.
         let factor = Set(partition.replicas).union(partition.adding).subtracting(partition.removing).count
         guard mayChangeFactor || factor == target.count else {

@@ -98,11 +98,13 @@ extension Controller {
         }
         try checkTopic(configuration)
         let (name, queue) = (topic.name, QueueConfiguration(configuration))
-        let assignments = try replicas(for: topic, queue, room)
+        let requirements = ReplicaRequirements(topic: name, configuration: configuration)
+        let assignments = try replicas(for: topic, queue, requirements, room)
         configuration = withQueueDefaults(configuration, replicas: assignments, isNew: true)
         try checkQueue(name, configuration, replicas: assignments)
         if queue.isQueue { try checkGroupIsFree(forQueue: name) }
         try checkTiering(name, configuration, before: [:])
+        try check(requirements, on: assignments.joined(), code: .invalidReplicaAssignment)
         let restoring = try restoreRecords(configuration)
         let id = newId()
         var records = [
@@ -151,7 +153,8 @@ extension Controller {
     }
 
     private mutating func replicas(
-        for topic: CreateTopicsRequest.CreatableTopic, _ queue: QueueConfiguration, _ room: ReplicaRoom
+        for topic: CreateTopicsRequest.CreatableTopic, _ queue: QueueConfiguration, _ requirements: ReplicaRequirements,
+        _ room: ReplicaRoom
     ) throws(ApiError) -> [[NodeId]] {
         if !topic.assignments.isEmpty { return try manual(topic) }
         let usual = queue.isQueue ? 1 : Int32(clamping: node.int("num.partitions"))
@@ -165,7 +168,7 @@ extension Controller {
         guard count > 0 else {
             throw ApiError(.invalidPartitions, "Number of partitions was set to an invalid non-positive value.")
         }
-        return try place(partitions: Int(count), factor: Int(factor), queue, room)
+        return try place(partitions: Int(count), factor: Int(factor), requirements, room)
     }
 
     /// The most partitions of a topic.
@@ -175,13 +178,14 @@ extension Controller {
 
     /// Places the replicas of new partitions. `existing` has the replicas of the topic's present partitions.
     private mutating func place(
-        partitions: Int, factor: Int, existing: [[NodeId]] = [], _ queue: QueueConfiguration, _ room: ReplicaRoom
+        partitions: Int, factor: Int, existing: [[NodeId]] = [], _ requirements: ReplicaRequirements, _ room: ReplicaRoom
     ) throws(ApiError) -> [[NodeId]] {
-        let usable = image.brokers.values.filter { !$0.isShuttingDown && !$0.isCordoned }
-        let able = queue.isUsed ? usable.filter(\.knowsQueues) : usable
-        if able.count < factor, queue.isUsed { try checkKnowQueues(usable.map(\.id), .invalidReplicationFactor) }
+        // A stopped broker is expected back, so it counts like a fenced one: it gets replicas that start outside the ISR.
+        let usable = image.brokers.values.filter { !$0.isCordoned }
+        let able = usable.filter(requirements.areMet)
+        if able.count < factor { try check(requirements, on: usable.map(\.id).sorted(), code: .invalidReplicationFactor) }
         let candidates = able.map {
-            StripedPlacement.Candidate(id: $0.id, rack: $0.rack, isFenced: $0.isFenced)
+            StripedPlacement.Candidate(id: $0.id, rack: $0.rack, isFenced: !isActive($0.id))
         }
         return try withRandom { random throws(ApiError) in
             var placement = StripedPlacement(candidates, existing: existing, room: room, using: &random)
@@ -376,10 +380,11 @@ extension Controller {
             }
             try checkManual(assignments, factor: factor)
             try checkActive(assignments, from: before)
-            if queue.isUsed { try checkKnowQueues(assignments.joined(), .invalidReplicaAssignment) }
+            try check(requirements(ofTopic: topic.name), on: assignments.joined(), code: .invalidReplicaAssignment)
         } else {
             assignments = try place(
-                partitions: added, factor: factor, existing: topic.sortedPartitions.map(\.image.replicas), queue, room)
+                partitions: added, factor: factor, existing: topic.sortedPartitions.map(\.image.replicas),
+                requirements(ofTopic: topic.name), room)
         }
         let configuration = image.configuration(.topic, topic.name)
         return zip(Int32(clamping: before)..., assignments).map { partitionRecord(topic: topic.id, $0, $1, configuration) }

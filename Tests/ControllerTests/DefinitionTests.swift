@@ -16,7 +16,7 @@ extension ReplicatedCluster {
             type: DescribeConfigsRequest.amqpType, name: topic,
             changes: changes.map { ConfigurationChange(key: $1, operation: $0, value: $2) }, replacesAll: false)
         let decision = controller.changeDefinitions(resource, limits: [:])
-        commit(decision.records)
+        commit(decision.records + controller.guestPolicyRecords(for: decision.records))
         return decision.reply
     }
 
@@ -54,6 +54,19 @@ extension ReplicatedCluster {
         let settings = cluster.controller.image.configuration(.topic, "queue.a_b")
         #expect(cluster.controller.image.topic(named: "queue.a_b")?.partitions[0]?.replicas.count == replicas)
         #expect(settings["min.insync.replicas"] == minimum && (settings["durability"] == "fsync") == (replicas == 1))
+    }
+
+    @Test(arguments: [[:], ["default.replication.factor": "3"]], [false, true])
+    func `a queue declared while a broker stops or is stopped has all its replicas`(settings: [String: String], isStopped: Bool)
+        throws
+    {
+        var cluster = try ReplicatedCluster(settings)
+        cluster.shutDown(3)
+        if isStopped { cluster.commit(cluster.controller.fence(NodeId(3))) }
+        #expect(cluster.declare("queue.q").code == .none)
+        let partition = try #require(cluster.controller.image.topic(named: "queue.q")?.partitions[0])
+        #expect(partition.replicas.sorted() == ids(1, 2, 3))
+        #expect(partition.inSync.sorted() == ids(1, 2))
     }
 
     @Test func `a former leader does not delete a queue`() throws {

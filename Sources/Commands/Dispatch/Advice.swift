@@ -30,6 +30,13 @@ struct Advice {
             return ConnectionAdvice(properties, bootstrap: bootstrap).remedy(for: error)
         }
         guard case .refused(let code, _) = cause else { return nil }
+        // Martlet's controller knows every key in the table.
+        if let key = text.split(separator: "Unknown topic config name: ").dropFirst().first?.prefix(while: { !$0.isWhitespace }),
+            KeyTable.topic[String(key)] != nil
+        {
+            return
+                "the active controller runs Apache Kafka or an older release of Martlet; try again when all controllers are upgraded"
+        }
         let similar: String? =
             switch code {
             case .unknownTopicOrPartition: similarName(in: text) { try $0.topicNames() }

@@ -90,10 +90,12 @@ struct TopicRestore {
     }
 
     func create(_ arguments: Arguments, _ session: Session) throws {
-        let cluster: ClusterDescription = try session.admin { $0.describeCluster(completion: $1) }
+        // A stopped broker counts, so that maintenance does not permanently lower the replication factor.
+        let brokers: [NodeInfo] = try session.admin { $0.describeNodes(completion: $1) }
+        let cordoned: [NodeId] = session.call(within: session.timeout) { $0.cordoned(brokers.alive, completion: $1) }
         let replicas =
             try arguments.int("--replication-factor", in: 1...Int(Int16.max))
-            ?? max(1, min(topic.replicaCount, cluster.brokers.count))
+            ?? max(1, min(topic.replicaCount, brokers.count - cordoned.count))
         var new = NewTopic(name)
         (new.partitions, new.replicationFactor) = (topic.partitionCount, Int16(clamping: replicas))
         new.configs = topic.settings.map { ($0.name, $0.value) }

@@ -135,12 +135,13 @@ struct ReplicatedCluster {
     }
 
     mutating func reassign(_ replicas: [Int32]?, mayChangeFactor: Bool = true, limits: [NodeId: Int] = [:]) -> ErrorCode {
+        let name = controller.image.topics[topic]?.name ?? "t"
         let decision = controller.alterReassignments(
             AlterPartitionReassignmentsRequest {
                 $0.allowReplicationFactorChange = mayChangeFactor
                 $0.topics = [
                     AlterPartitionReassignmentsRequest.ReassignableTopic {
-                        $0.name = "t"
+                        $0.name = name
                         $0.partitions = [
                             AlterPartitionReassignmentsRequest.ReassignablePartition { $0.replicas = replicas }
                         ]
