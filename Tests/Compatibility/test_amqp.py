@@ -305,6 +305,24 @@ def test_a_transaction_counts_at_its_commit(channel):
     assert drain(channel, "q") == ["kept"]
 
 
+@pytest.mark.parametrize("is_full", [False, True])
+def test_a_transaction_acknowledges_only_if_its_publishes_are_stored(amqp, channel, is_full):
+    publish(channel, declare(channel, "in"), "job")
+    publish(channel, declare(channel, "out", max_length=1 if is_full else 2, overflow="reject-publish"), "first")
+    assert (count(channel, "in"), count(channel, "out")) == (1, 1)
+    worker = connect(amqp).channel()
+    worker.tx_select()
+    worker.basic_ack(worker.basic_get("in")[0].delivery_tag)
+    publish(worker, "out", "result")
+    if is_full:
+        with pytest.raises(ChannelClosedByBroker, match="partial tx completion"):
+            worker.tx_commit()
+    else:
+        worker.tx_commit()
+    worker.connection.close()
+    assert (drain(channel, "in"), drain(channel, "out")) == ((["job"], ["first"]) if is_full else ([], ["first", "result"]))
+
+
 def test_a_reply_comes_without_a_queue(amqp, channel):
     replies, server = consume(channel, "amq.rabbitmq.reply-to", auto_ack=True), connect(amqp).channel()
     publish(channel, declare(channel, "calls"), "question", reply_to="amq.rabbitmq.reply-to")

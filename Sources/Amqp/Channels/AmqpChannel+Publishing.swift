@@ -219,10 +219,21 @@ extension AmqpChannel {
                 host.messageMemory.used -= weight
             }
         }
-        for (deliveries, outcome) in exchange(&uncommittedAcknowledgements, with: []) { finish(deliveries, outcome) }
-        let finish = waiting(method) { [self] (isInTime: Bool) throws(AmqpError) in
-            guard isInTime, worst == .stored else { throw AmqpError(.preconditionFailed, "partial tx completion") }
-            respond(to: method)
+        // Acknowledgements are applied only after the publishes are stored. Otherwise a failure between the two would lose a message
+        // that the client has consumed and republished.
+        let isStored = { worst == .stored }
+        awaitCommitStep(method, if: isStored) { [self] in
+            guard !uncommittedAcknowledgements.isEmpty else { return respond(to: method) }
+            for (deliveries, outcome) in exchange(&uncommittedAcknowledgements, with: []) { finish(deliveries, outcome) }
+            awaitCommitStep(method, if: isStored) { self.respond(to: method) }
+        }
+    }
+
+    /// Flushes the channel, then continues with `next`. Closes the channel if the flush times out or a publish was not stored.
+    private func awaitCommitStep(_ method: ClientMethod, if isStored: @escaping () -> Bool, then next: @escaping () -> Void) {
+        let finish = waiting(method) { (isInTime: Bool) throws(AmqpError) in
+            guard isInTime, isStored() else { throw AmqpError(.preconditionFailed, "partial tx completion") }
+            next()
         }
         flush(within: QueueHandle.timeout * 2, then: finish)
     }
