@@ -39,23 +39,35 @@ final class Credentials: Sendable {
     private let clock: any Clock
     private let logger: Logger
     private let state = Mutex(State())
+    /// Held while a thread asks the source, which can take as long as its timeout.
+    private let renewal = Mutex(())
 
     init(_ node: NodeConfiguration, _ settings: S3Settings, _ clock: any Clock, _ logger: Logger) {
         (self.node, self.settings, self.clock, self.logger) = (node, settings, clock, logger)
     }
 
+    /// One thread renews the key. The others continue with the current key while it is valid, and wait otherwise.
     func key() throws(BucketError) -> AccessKey {
-        try state.withLock { state in
-            if let known = state.result, clock.now < state.renewAt { return known }
-            return renew(&state)
-        }.get()
+        let current = state.withLock { $0 }
+        if let known = current.result, clock.now < current.renewAt { return try known.get() }
+        if case .success(let key) = current.result, clock.now < current.endsAt {
+            let renewed = renewal.withLockIfAvailable { _ in renewIfDue() }
+            return try (renewed ?? .success(key)).get()
+        }
+        return try renewal.withLock { _ in renewIfDue() }.get()
     }
 
     /// The store has refused the key, so its source is read again soon.
     func doubt() { state.withLock { $0.renewAt = min($0.renewAt, $0.readAt + Credentials.retryInterval) } }
 
-    private func renew(_ state: inout State) -> Result<AccessKey, BucketError> {
-        let (found, now) = (Result { () throws(BucketError) in try find() }, clock.now)
+    private func renewIfDue() -> Result<AccessKey, BucketError> {
+        if let known = state.withLock({ clock.now < $0.renewAt ? $0.result : nil }) { return known }
+        let found = Result { () throws(BucketError) in try find() }
+        return state.withLock { record(found, in: &$0) }
+    }
+
+    private func record(_ found: Result<Found, BucketError>, in state: inout State) -> Result<AccessKey, BucketError> {
+        let now = clock.now
         (state.readAt, state.renewAt) = (now, now + Credentials.retryInterval)
         if case .success(let found) = found {
             state.renewAt = now + max(found.lifetime.map { $0 * 3 / 4 } ?? Credentials.rereadInterval, Credentials.retryInterval)
@@ -114,8 +126,14 @@ final class Credentials: Sendable {
 
     private func ofWebIdentity(_ path: String) throws(BucketError) -> Found {
         let suffix = settings.region.hasPrefix("cn-") ? ".cn" : ""
-        let address =
-            settings["AWS_ENDPOINT_URL_STS"] ?? settings.ownEndpoint ?? "https://sts.\(settings.region).amazonaws.com\(suffix)"
+        // The token is a credential. With a custom store, either that store or Amazon could be the wrong recipient.
+        let amazon = settings.ownEndpoint == nil ? "https://sts.\(settings.region).amazonaws.com\(suffix)" : nil
+        guard let address = settings["AWS_ENDPOINT_URL_STS"] ?? settings["AWS_ENDPOINT_URL"] ?? amazon else {
+            throw BucketError(
+                .noCredentials,
+                "the store has a custom endpoint, so set AWS_ENDPOINT_URL_STS to the service that may receive the web identity token"
+            )
+        }
         let form = [
             ("Action", "AssumeRoleWithWebIdentity"), ("Version", "2011-06-15"), ("DurationSeconds", "3600"),
             ("RoleSessionName", settings["AWS_ROLE_SESSION_NAME"] ?? "martlet-\(node.nodeId)"),

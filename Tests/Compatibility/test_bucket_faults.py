@@ -210,7 +210,7 @@ def test_temporary_keys_are_fetched_and_renewed(source, store, make_tiered, tmp_
     (tmp_path / "token").write_text("a.b+c\n")
     monkeypatch.delenv("AWS_ACCESS_KEY_ID")
     here, token = f"http://127.0.0.1:{store.port}", str(tmp_path / "token")
-    for name, text in {"WEB_IDENTITY_TOKEN_FILE": token, "ROLE_ARN": "arn:role",
+    for name, text in {"WEB_IDENTITY_TOKEN_FILE": token, "ROLE_ARN": "arn:role", "ENDPOINT_URL_STS": here,
                        "CONTAINER_CREDENTIALS_FULL_URI": f"{here}/container",
                        "CONTAINER_AUTHORIZATION_TOKEN_FILE": token, "EC2_METADATA_SERVICE_ENDPOINT": here}.items():
         monkeypatch.setenv(f"AWS_{name}", text)
@@ -218,6 +218,23 @@ def test_temporary_keys_are_fetched_and_renewed(source, store, make_tiered, tmp_
     fill(node, 100)
     until(lambda: len(given) >= 2)
     assert read(node, "t") == list(range(100)) and source in node.log.read_text().split("found a key")[1].splitlines()[0]
+
+
+def test_a_web_identity_token_is_not_sent_to_a_custom_store(store, make_tiered, tmp_path, monkeypatch):
+    received = []
+    store.pages = {"/": lambda _, body: received.append(body) or (403, "AccessDenied")}
+    (tmp_path / "token").write_text("a.b+c\n")
+    monkeypatch.delenv("AWS_ACCESS_KEY_ID")
+    monkeypatch.setenv("AWS_WEB_IDENTITY_TOKEN_FILE", str(tmp_path / "token"))
+    node = make_tiered(store)
+    until(lambda: received or "AWS_ENDPOINT_URL_STS" in node.log.read_text())
+    assert not received
+
+
+def test_a_request_for_encrypted_uploads_is_refused():
+    setting = "rsm.config.encryption.enabled=true"
+    done = subprocess.run([BINARY, "config", "check", "--set", setting], capture_output=True, text=True)
+    assert done.returncode != 0 and "could weaken security" in done.stderr
 
 
 def test_a_store_with_a_certificate_of_its_own(make_tiered, tmp_path):

@@ -144,6 +144,10 @@ package struct NodeConfiguration: Sendable {
                 }
                 return unsupportedError(for: value, acceptsUnbuilt).map(problem)
             }
+            // Ignoring it would upload plain text to a bucket that the operator believes to be encrypted.
+            if value.key == "rsm.config.encryption.enabled", value.value.lowercased() != "false" {
+                return unsupportedError(for: value, acceptsUnbuilt).map(problem)
+            }
             if NodeConfiguration.tuningFamilies.contains(where: value.key.hasPrefix) {
                 warnings.append("\(value.key) has no effect: Martlet does not support it")
                 return nil
