@@ -96,7 +96,8 @@ def test_a_taken_port_ends_only_a_node_that_has_asked_for_it(make_broker, tmp_pa
     # At most one of them has the usual port, whoever else is on the machine.
     log = [make_broker() for _ in range(2)][0].log
     until(lambda: log.read_text().count(" started ") == 2)
-    assert "its usual port is taken" in log.read_text() and log.read_text().count("AMQP") == 2
+    text = log.read_text()
+    assert "its usual port is taken" in text and text.count("serving AMQP") + text.count("serving no AMQP") == 2
     with socket.create_server(("127.0.0.1", port := free_port())):
         done = subprocess.run([BINARY, "broker", "--set", f"log.dirs={tmp_path}/other", "--set",
                                f"listeners=PLAINTEXT://127.0.0.1:{free_port()}", "--set", "martlet.admin.listener=", "--set",
