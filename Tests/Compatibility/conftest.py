@@ -16,6 +16,7 @@ signal.signal(signal.SIGINT, signal.default_int_handler)
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 PRODUCTION_BINARY = ROOT / ".build/release/martlet"
 BINARY = pathlib.Path(os.environ.get("MARTLET_BINARY", PRODUCTION_BINARY)).absolute()
+IS_PRODUCTION_BUILD = os.environ.get("MARTLET_TEST_LEVEL") == "release" or BINARY.resolve() == PRODUCTION_BINARY.resolve()
 FULL = os.environ.get("MARTLET_FULL") == "1"
 # Fixtures whose tools only `make test-release` installs.
 RELEASE_FIXTURES = {"browser", "prometheus"}
@@ -40,7 +41,7 @@ def pytest_collection_modifyitems(items):
         needs_production_build = item.get_closest_marker("production_build") is not None
         if needs_production_build or RELEASE_FIXTURES & set(item.fixturenames):
             item.add_marker(pytest.mark.release)
-        if needs_production_build and BINARY.resolve() != PRODUCTION_BINARY.resolve():
+        if needs_production_build and not IS_PRODUCTION_BUILD:
             item.add_marker(pytest.mark.skip(reason="needs the production build: run `make test-release`"))
 
 
