@@ -37,7 +37,7 @@ extension ApiTable {
             remark:
                 "REQUEST_TIMED_OUT where no controller responds within the time that the request names, at most 30 s, as for all that it"
                 + " decides"),
-        forController(DeleteTopicsRequest.self),
+        Api(DeleteTopicsRequest.self, forwardedAs: DeleteTopicsRequest.self, DeleteTopicsHandler.handle),
         forController(
             CreatePartitionsRequest.self,
             remark: "not for `__consumer_offsets`: groups would lose what they have committed"),

@@ -2,6 +2,7 @@
 
 import ClusterImage
 import Configuration
+import Controller
 import WireProtocol
 
 struct ConfigurationDescription {
@@ -20,7 +21,7 @@ struct ConfigurationDescription {
         case .topic:
             let layers = TopicLayers(
                 topic: own, brokerDynamic: image.configuration(.broker, String(node.nodeId)),
-                clusterDynamic: image.configuration(.broker, ""), node: node)
+                clusterDynamic: image.configuration(.broker, ""), node: node, syncsByDefault: image.syncsByDefault(topic: name))
             return KeyTable.topic.keys.filter { !$0.isListedOnlyIfSet || own[$0.name] != nil }
                 .map { key in
                     let found = layers.all(key.name)
@@ -28,7 +29,8 @@ struct ConfigurationDescription {
                     // key.
                     let synonym = topicSynonyms[key.name]?.first
                     return entry(
-                        key, found.filter { $0.source != .defaultValue || $0.name == synonym }, isReadOnly: false,
+                        key, found.filter { $0.source != .defaultValue || $0.name == synonym },
+                        isReadOnly: TieringConfiguration.isState(key.name),
                         value: found.first?.value)
                 }
         case .broker where name.isEmpty:
@@ -79,7 +81,9 @@ struct ConfigurationDescription {
     /// Returns the keys of listeners and plug-ins; the first of `layers` that sets a key counts. Values for plug-ins are not shown,
     /// since any of them may be a secret.
     private func custom(_ layers: [([String: String], TopicLayers.Source)]) -> [Entry] {
-        let names = Set(layers.flatMap(\.0.keys)).filter { KeyTable.broker[$0] == nil }
+        let names = Set(layers.flatMap(\.0.keys)).filter {
+            KeyTable.broker[$0] == nil && !$0.hasPrefix(TieringConfiguration.writerPrefix)
+        }
         return names.sorted().map { name in
             let layer = layers.first { $0.0[name] != nil }
             let isSecret = KeyTable.broker.isSecret(name)

@@ -63,6 +63,7 @@ enum DescribeClusterHandler {
         let view = call.shard.view
         let brokers = view.image.brokers.values.filter { !$0.isFenced || request.includeFencedBrokers }
         return DescribeClusterResponse {
+            $0.isMartlet = request.includeSoftware
             $0.clusterId = view.image.clusterId
             $0.controllerId = view.contact(for: call.shard.node.nodeId).rawValue
             for broker in brokers.sorted(by: { $0.id < $1.id }) {

@@ -44,6 +44,9 @@ enum DescribeConfigsHandler {
         if let keys = resource.configurationKeys, !keys.isEmpty {
             let wanted = Set(keys)
             entries.removeAll { !wanted.contains($0.name) }
+        } else if kind == .topic {
+            // Tools create topics from the settings of others, and must not copy their identity in the bucket.
+            entries.removeAll { TieringConfiguration.isState($0.name) }
         }
         return .init { ($0.resourceType, $0.resourceName, $0.configs) = (type, name, entries) }
     }

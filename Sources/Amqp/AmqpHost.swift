@@ -22,6 +22,7 @@ final class AmqpHost {
     static let stepsPerTurn = 200_000
     /// Exchanges of letters between clients and leaders in one turn.
     private static let roundsPerTurn = 4
+    private static let sessionCheckInterval = Duration.milliseconds(100)
 
     let groups: LocalShareGroups
     let delays: LoopDelays
@@ -65,6 +66,9 @@ final class AmqpHost {
     /// It begins with the time, so that no number of a former run of this broker comes again.
     private var lastSerial: Int64
     private var willStep = false
+    /// `hasSession` need not ask the node before this time.
+    private var sessionCheckedUntil = Instant(nanoseconds: .min)
+    private var isAwaitingSession = false
     private(set) var isClosed = false
 
     init(_ groups: LocalShareGroups, _ delays: LoopDelays) {
@@ -129,13 +133,20 @@ final class AmqpHost {
             for (letter, sender) in mailroom.takeLetters() { read(letter, from: sender) }
             leaders.work()
         }
-        if diskAlarms.isEmpty, messageMemory.used <= messageMemory.max / 10 * 9 {
-            for client in exchange(&blocked, with: []) { client.unblock() }
-        }
+        if !blocked.isEmpty { unblockPublishers() }
         for client in exchange(&dirty, with: []) { client.flush() }
         mailroom.flush()
         willStep = false
         if hasWork { wake() }
+    }
+
+    private func unblockPublishers() {
+        guard hasSession else {
+            if !exchange(&isAwaitingSession, with: true) { after(AmqpHost.sessionCheckInterval) { self.isAwaitingSession = false } }
+            return
+        }
+        guard diskAlarms.isEmpty, messageMemory.used <= messageMemory.max / 10 * 9 else { return }
+        for client in exchange(&blocked, with: []) { client.unblock() }
     }
 
     private func read(_ letter: Letter, from sender: NodeId) {
@@ -146,7 +157,9 @@ final class AmqpHost {
             handles[id]?.receive(event, term: term)
         case .rollCall(let id, let epoch):
             handles[id]?.attach(to: (sender, epoch))
+            leaders.handOver(id, to: sender, in: epoch)
             mailroom.send(.present(queue: id, epoch), to: sender)
+        case .handover(let id, let bounds): leaders.receive(handover: bounds, of: id, from: sender)
         case .present(let id, let epoch): leaders.markPresent(sender, at: id, in: epoch)
         case .credit(let client, let count): leaders.credit(count, to: client, of: sender)
         case .reply(let host, let address, let message): table.hosts[host]?.replyChannels[address]?.deliverReply(message)
@@ -170,15 +183,40 @@ final class AmqpHost {
         return context.view.image.topics[queue.id]?.partitions[0].flatMap { $0.leader == .none ? nil : ($0.leader, $0.leaderEpoch) }
     }
 
+    /// Whether this broker is unfenced and has current metadata. Otherwise its bindings may be stale, and it must not route messages.
+    var hasSession: Bool {
+        guard loop.now >= sessionCheckedUntil else { return true }
+        guard context.view.image.isUnfenced(nodeId) else { return false }
+        sessionCheckedUntil = min(node.sessionEnd, loop.now + AmqpHost.sessionCheckInterval)
+        return loop.now < sessionCheckedUntil
+    }
+
+    var stalls: [QueueStall] { leaders.stalls + handles.values.compactMap(\.stall) }
+
+    /// Other brokers treat the connections of a fenced broker as closed. Clients restore their queues and consumers only after they
+    /// lose the connection, so those that have lost something are disconnected.
+    private func closeConnectionsWithLostState(wasFenced: Bool, changed: Set<Uuid>) {
+        let deleted = changed.filter { table.queues[$0] == nil }
+        for client in connections where client.uses(anyOf: deleted) || wasFenced && client.hasExclusiveState {
+            client.forceClose("the cluster has fenced this broker and released the connection's queues or exclusive consumers")
+        }
+    }
+
     func updateView() {
+        let wasFenced = context.view.image.wasFenced(nodeId, since: table.endOffset)
         let changes = table.apply(context.view)
+        sessionCheckedUntil = loop.now
+        // A broker that catches up from a snapshot sees only the effects of its fencing.
+        if wasFenced || !changes.queues.isEmpty && !hasSession, !node.isStopping {
+            closeConnectionsWithLostState(wasFenced: wasFenced, changed: changes.queues)
+        }
         mailroom.updateView()
         for id in changes.queues.sorted() {
             if table.queues[id] == nil { handles.removeValue(forKey: id)?.end() } else { handles[id]?.follow() }
             if let queue = table.queues[id], queue.home?.node == nodeId, let owner = queue.home?.owner { adopt(queue, by: owner) }
         }
         leaders.follow(changes.queues)
-        if changes.hasRights { for (_, client) in clients.sorted(by: { $0.key < $1.key }) { client.checkAdmission() } }
+        if changes.hasRights { for client in allClients { client.checkAdmission() } }
         writer.markCaughtUp(nodeId, table.endOffset)
         writer.sweepLater()
     }
@@ -201,7 +239,7 @@ final class AmqpHost {
         leaders.closeAll()
         isClosed = true
         // All of these have references to the host.
-        for (_, client) in clients.sorted(by: { $0.key < $1.key }) { client.end() }
+        for client in allClients { client.end() }
         writer.close()
         surveys.close()
         linger.finish()
@@ -210,8 +248,10 @@ final class AmqpHost {
 
     // MARK: Clients
 
+    var allClients: [AmqpClient] { clients.values.sorted { $0.id < $1.id } }
+
     /// All clients but errands, in order.
-    var connections: [AmqpClient] { clients.values.filter { $0.terms.origin != nil }.sorted { $0.id < $1.id } }
+    var connections: [AmqpClient] { allClients.filter { $0.terms.origin != nil } }
 
     func add(_ client: AmqpClient) {
         clients[client.id] = client
@@ -237,14 +277,19 @@ final class AmqpHost {
     }
 
     /// Why publishers must wait, in the words of connection.blocked; nil if they need not.
-    var alarm: Name? { messageMemory.isExceeded ? "low on memory" : diskAlarms.isEmpty ? nil : "low on disk" }
+    var alarm: Name? {
+        if messageMemory.isExceeded { return "low on memory" }
+        if !diskAlarms.isEmpty { return "low on disk" }
+        return hasSession ? nil : "out of contact with the cluster"
+    }
 
     func block(_ client: AmqpClient) {
         blocked.append(client)
         let reason =
             messageMemory.isExceeded
             ? "consumers take messages: temporary queues are full (martlet.amqp.queues.max.bytes)"
-            : "the leader of a queue has room on its disk"
+            : diskAlarms.isEmpty
+                ? "this broker reaches the controller and has current metadata" : "the leader of a queue has room on its disk"
         logger.warning("connection", "AMQP publishers wait until \(reason)", atMostEvery: .seconds(60))
     }
 

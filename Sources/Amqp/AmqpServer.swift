@@ -138,5 +138,9 @@ private final class HostOnDemand: QueueProtocol {
 
     var sample: AmqpSample? { made?.sample }
 
+    func prepareHandover(_ completion: @escaping () -> Void) {
+        if let made { made.leaders.prepareHandover(completion) } else { completion() }
+    }
+
     func close() { made?.close() }
 }

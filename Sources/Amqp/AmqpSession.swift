@@ -66,7 +66,9 @@ final class AmqpSession: Session {
 
     // MARK: Receiving
 
-    func receiveTarget() -> ReceiveTarget? { connection.owner.hasRoom || expectedCount > 0 ? nil : connection.smallReceiveTarget() }
+    func receiveTarget() -> ReceiveTarget? {
+        connection.memory.hasRoom || expectedCount > 0 ? nil : connection.smallReceiveTarget()
+    }
 
     func received(_ bytes: ByteSlice, isInTarget: Bool) {
         connection.countReceived(bytes.count, at: loop.now)
@@ -127,7 +129,11 @@ final class AmqpSession: Session {
         guard let command = try assembler.add(frame) else { return nil }
         guard case .handshake = state else { return command }
         switch try handshake.handle(command) {
-        case .send(let response): send([.bytes(response)])
+        case .send(let response):
+            if handshake.isComplete, server.node.sessionEnd <= loop.now {
+                throw AmqpError(.connectionForced, "this broker is out of contact with the cluster: connect to another one")
+            }
+            send([.bytes(response)])
         case .check(let claim): check(claim)
         case .nothing: break
         }
@@ -196,7 +202,7 @@ final class AmqpSession: Session {
             (unhandledCount, expectedCount) = (unhandledCount + byteCount, expected)
             connection.hold(byteCount)
             if expected > 0 { _ = connection.expect(expected) }
-            connection.owner.release(0)
+            connection.memory.release(0)
         }
         resume()
     }
@@ -212,7 +218,7 @@ final class AmqpSession: Session {
     private func take(_ output: ClientOutput) {
         guard case .open = state else { return }
         (unhandledCount, isBlocked, isSpread) = (unhandledCount - output.handledCount, output.isBlocked, output.isSpread)
-        connection.owner.release(output.handledCount)
+        connection.memory.release(output.handledCount)
         unreportedCount += output.pieces.reduce(0) { $0 + $1.count }
         send(output.pieces)
         switch output.end {
@@ -273,7 +279,7 @@ final class AmqpSession: Session {
         guard handshake.takesErrors, awaitsResponse, !connection.isClosed else { return closeAfterSending() }
         leaveHost(.closing)
         (isBlocked, assembler) = (false, CommandAssembler())
-        connection.owner.release(exchange(&unhandledCount, with: 0))
+        connection.memory.release(exchange(&unhandledCount, with: 0))
         pass([])
     }
 
@@ -302,6 +308,6 @@ final class AmqpSession: Session {
 
     func end() {
         leaveHost(.over)
-        connection.owner.release(exchange(&unhandledCount, with: 0))
+        connection.memory.release(exchange(&unhandledCount, with: 0))
     }
 }

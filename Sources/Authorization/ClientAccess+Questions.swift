@@ -4,6 +4,14 @@
 import Access
 
 extension ClientAccess {
+    /// The audit log gets nothing: the controller makes the decision that counts.
+    package func mayDelete(topic: String) -> Bool {
+        allows(.delete, .cluster, isListing: true) || allows(.delete, .topic, topic, isListing: true)
+    }
+
+    /// Whether the client has the permission that brokers need. The audit log gets nothing.
+    package var mayActAsBroker: Bool { allows(.clusterAction, .cluster, isListing: true) }
+
     // MARK: Records
 
     /// Whether the client has the right of the nodes of the cluster.

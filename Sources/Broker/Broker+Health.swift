@@ -23,7 +23,7 @@ extension Broker {
         guard listeners.isServing, let metadata = node.metadata else {
             return completion("the node starts: it has opened its logs, and waits for the controller")
         }
-        if let problem = registrationProblem ?? storageProblem { return completion(problem) }
+        if let problem = registrationProblem ?? storageProblem ?? catchUpProblem { return completion(problem) }
         metadata.confinement.post {
             completion(metadata.value.status.isCurrent ? nil : "the node does not reach the leader of the metadata quorum")
         }
@@ -40,8 +40,32 @@ extension Broker {
     package func collectMetrics(_ completion: @escaping @Sendable (NodeSample) -> Void) { server.collectMetrics(completion) }
 
     private var registrationProblem: String? {
-        guard node.configuration.isBroker, image.brokers[node.nodeId]?.isFenced ?? true else { return nil }
-        return "the controller has fenced this broker"
+        guard node.configuration.isBroker else { return nil }
+        guard image.isUnfenced(node.nodeId) else { return "the controller has fenced this broker" }
+        return node.environment.clock.now < node.sessionEnd
+            ? nil : "the node does not reach the controller, or its metadata is behind"
+    }
+
+    /// A rolling restart stops the next node when this one is ready, so each replica must have rejoined the ISR first.
+    private var catchUpProblem: String? {
+        let count = withState { $0.replicasCatchingUp?.count ?? 0 }
+        return count == 0 ? nil : "the node is catching up: \(count) of its replicas \(count == 1 ? "is" : "are") not in sync yet"
+    }
+
+    /// Tracks the replicas that have not been in the ISR since the start. A replica that falls behind later does not count, because
+    /// load would otherwise take all nodes out of service together.
+    func trackCatchUp() {
+        let known = withState { $0.replicasCatchingUp }
+        guard known?.isEmpty != true, case let view = replicas.view, view.image.isUnfenced(node.nodeId),
+            view.image.brokers[node.nodeId]?.epoch == node.brokerEpoch
+        else { return }
+        let behind = (known ?? view.replicas.map { TopicIdPartition($0.topicId, $0.id.partition) }).filter { id in
+            guard let topic = view.topic(id.topicId), let partition = topic.image.partitions[id.partition],
+                topic.replicas[id.partition]?.folder.isOffline == false
+            else { return false }
+            return partition.leader != .none && !partition.inSync.contains(node.nodeId) && !partition.adding.contains(node.nodeId)
+        }
+        withState { $0.replicasCatchingUp = behind }
     }
 
     private var storageProblem: String? {

@@ -131,6 +131,7 @@ extension Broker {
                     self.networks.apply(image)
                     self.withState { $0.survey }?.value.apply(image)
                     self.updateBalance(image)
+                    self.trackCatchUp()
                     lifecycle?.value.imageVisible(image)
                     membership?.value.updateVoterSet()
                 }

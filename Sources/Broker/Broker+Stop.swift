@@ -3,12 +3,14 @@
 
 import Basics
 import Environment
+import Listeners
 import Log
 package import Metadata
 import Peers
 import Raft
 import Replicas
 import Serving
+import Shares
 
 extension Broker {
     /// Stops the node; `completion` runs on loop 0 when all data is on disk. Only the first call has an effect.
@@ -46,7 +48,21 @@ extension Broker {
         guard !wasStopping else { return }
         node.controllerLoop.post {
             guard let lifecycle = self.withState({ $0.lifecycle })?.value else { return self.stopServing(completion) }
-            lifecycle.shutDown { self.stopServing(completion) }
+            self.prepareQueueHandover { lifecycle.shutDown { self.stopServing(completion) } }
+        }
+    }
+
+    /// Lets AMQP queues store which messages they have delivered. If that takes too long, a few more are marked as redelivered.
+    private func prepareQueueHandover(then: @escaping () -> Void) {
+        guard listeners.isServing else { return then() }
+        let loop = node.controllerLoop
+        var pending: (() -> Void)? = then
+        _ = loop.schedule(at: loop.now + .seconds(3)) { pending.take()?() }
+        let finish = Confined({ pending.take()?() ?? () }, to: loop)
+        let queues = server.queueGroups
+        queues.confinement.post {
+            let done = { loop.post { finish.value() } }
+            if let amqp = queues.value.otherProtocol { amqp.prepareHandover(done) } else { done() }
         }
     }
 

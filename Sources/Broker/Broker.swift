@@ -31,6 +31,8 @@ package final class Broker: Sendable {
         var lifecycle: Confined<NodeLifecycle>?
         var membership: Confined<QuorumMembership>?
         var survey: Confined<ReleaseSurvey>?
+        /// Replicas that have not been in sync since the start; nil until the broker is unfenced.
+        var replicasCatchingUp: [TopicIdPartition]?
         var loadReporter: Confined<LoadReporter>?
         var start = Start.running()
         var hasHalted = false

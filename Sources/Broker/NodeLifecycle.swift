@@ -91,10 +91,7 @@ final class NodeLifecycle {
     /// For the next heartbeat alone.
     private var load: BalanceLoads.Load?
     private var lastRegistrationError: String?
-    /// The end of the last session that a controller has granted; nil before the first.
-    private var grantedEnd: Instant?
-    /// Sessions count again from then on.
-    private var doubtEnd = Instant(nanoseconds: .min)
+    private var lease = SessionLease() { didSet { onSession(lease.end) } }
 
     init(
         controllerClient: ControllerClient, loop: any EventLoop, node: NodeConfiguration, description: RegistrationInfo,
@@ -163,7 +160,7 @@ final class NodeLifecycle {
             $0.rack = description.rack
             $0.logDirs = description.directories
             $0.previousBrokerEpoch = description.previousEpoch
-            $0.features = SupportedFeatures.registered()
+            $0.features = SupportedFeatures.registered(hasBucket: node.hasBucket)
         }
         controllerClient.send(request, deadline: max(startDeadline, loop.now + .seconds(1))) { result in
             if case .registering = self.state { self.handleRegistrationResponse(result) }
@@ -221,6 +218,7 @@ final class NodeLifecycle {
     /// All loops have applied `image`.
     func imageVisible(_ image: ClusterImage) {
         metadataEnd = max(metadataEnd, image.endOffset)
+        lease.applied(upTo: metadataEnd)
         visibleUnfencedEpoch = image.brokers[description.id].flatMap { $0.isFenced ? nil : $0.epoch }
         serveIfVisible()
         let known = shuttingDown
@@ -273,13 +271,20 @@ final class NodeLifecycle {
         let sent = loop.now
         var request = heartbeat(registration.epoch, wantsShutdown: false)
         request.load = load.take()
+        request.isSessionExpired = lease.hasExpired(at: sent)
         controllerClient.send(request, deadline: sent + sessionTimeout) { result in
             guard case .registered(let registration) = self.state, case .inFlight(let isNextDue) = registration.heartbeat else {
                 return
             }
             self.setHeartbeat(.idle)
             if case .success(let response) = result, !response.errorCode.isError {
-                if response.isFenced { self.loseSession() } else { self.renewSession(until: sent + self.sessionTimeout) }
+                // A starting broker serves only after its metadata shows it as unfenced, and needs its session from then on.
+                let required = self.isStarting ? .zero : Offset(response.metadataEnd)
+                if response.isFenced {
+                    self.lease.revoke(at: self.loop.now)
+                } else {
+                    self.renewSession(until: sent + self.sessionTimeout, metadataEnd: required)
+                }
             }
             self.handleHeartbeatResponse(result)
             // The response may have ended the registration, or a broker that serves from now on may have sent a heartbeat.
@@ -291,16 +296,12 @@ final class NodeLifecycle {
 
     private var sessionTimeout: Duration { .milliseconds(node.int("broker.session.timeout.ms")) }
 
-    /// A broker whose session has run out may have been fenced, and be unfenced by this very heartbeat. It then still leads in its own
-    /// metadata what others have taken over. So it gets the time of a session to catch up, in which it counts as having none.
-    private func renewSession(until end: Instant) {
-        if let former = exchange(&grantedEnd, with: end), former <= loop.now { doubtEnd = loop.now + sessionTimeout }
-        if loop.now >= doubtEnd { onSession(end) }
-    }
-
-    private func loseSession() {
-        if grantedEnd != nil { grantedEnd = loop.now }
-        onSession(Instant(nanoseconds: .min))
+    private func renewSession(until end: Instant, metadataEnd required: Offset) {
+        // The only controller never fences its own broker, however long the process stalls.
+        lease.renew(
+            until: controllerClient.isOnlyVoter ? .distantFuture : end, metadataEnd: required < .zero ? nil : required,
+            timeout: sessionTimeout, at: loop.now)
+        lease.applied(upTo: metadataEnd)
     }
 
     /// The part of the session that is left for certain while the active controller is in this process. If that has lost the other
@@ -314,8 +315,10 @@ final class NodeLifecycle {
         let timer = loop.schedule(at: instant) {
             guard case .registered(let registration) = self.state else { return }
             self.setHeartbeat(.idle)
-            if !registration.isFenced, self.controllerClient.hasUnfenced(self.description.id) {
-                self.renewSession(until: self.loop.now + self.ownSession(interval))
+            if !registration.isFenced, !self.lease.hasExpired(at: self.loop.now),
+                self.controllerClient.hasUnfenced(self.description.id)
+            {
+                self.renewSession(until: self.loop.now + self.ownSession(interval), metadataEnd: self.controllerClient.committedEnd)
                 self.scheduleHeartbeat(at: self.loop.now + interval, every: interval)
             } else {
                 self.sendHeartbeat()

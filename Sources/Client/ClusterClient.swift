@@ -25,6 +25,8 @@ package final class ClusterClient {
     package let environment: Environment
     package let settings: ClientSettings
     package internal(set) var metadata = ClusterMetadata()
+    /// The brokers that are known to run Martlet.
+    var martletBrokers: Set<NodeId> = []
     /// Called when a connection fails. It is for log lines: the client repeats the requests.
     package var onConnectionFailure: ((ChannelError) -> Void)?
     /// Called when a broker responds to the first request on a connection.

@@ -25,11 +25,13 @@ package enum ClusterFeature: Int, CaseIterable, Sendable {
     case objectStorage
     case streamsGroups
     case balance
+    case queueRecovery
+    case bucketWriters
 
     /// The name of the level in registrations.
     package static let levelName = "martlet.version"
     /// The level of this release.
-    package static let latestLevel: Int16 = 3
+    package static let latestLevel: Int16 = 4
 
     /// The first level of `martlet.version` with the feature; 0 for one that all releases have.
     var level: Int16 {
@@ -38,6 +40,7 @@ package enum ClusterFeature: Int, CaseIterable, Sendable {
         case .transactions, .shareGroups, .groupSettings: 1
         case .delaysAndIds: 2
         case .objectStorage, .streamsGroups, .balance: 3
+        case .queueRecovery, .bucketWriters: 4
         }
     }
 
@@ -58,6 +61,8 @@ package enum ClusterFeature: Int, CaseIterable, Sendable {
         case .objectStorage: "topics in object storage"
         case .streamsGroups: "streams groups"
         case .balance: "martlet.balance"
+        case .bucketWriters: "writer IDs in object storage"
+        case .queueRecovery: "fsync by default and exact redelivered flags for queues"
         }
     }
 }
@@ -141,6 +146,12 @@ package struct FeatureGaps: Sendable, Equatable {
 }
 
 extension BrokerImage {
+    /// The feature in the registration of a broker that is configured for object storage.
+    package static let bucketFeature = "martlet.bucket"
+
+    /// Older releases do not report it, and are assumed to have a bucket.
+    package var hasBucket: Bool { features[BrokerImage.bucketFeature] != nil || !supports(.bucketWriters) }
+
     /// Whether the broker runs a Martlet release that has `feature`.
     package func supports(_ feature: ClusterFeature) -> Bool {
         features[ClusterFeature.levelName]?.contains(feature.level) ?? false

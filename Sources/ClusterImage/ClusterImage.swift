@@ -55,6 +55,17 @@ package struct ClusterImage: Sendable, Equatable {
     package private(set) var securityRecords = SharedDictionary<String, MetadataRecord>()
     /// The records of an open metadata transaction.
     private var openTransaction: [MetadataRecord]?
+    private var fencings = Fencings()
+
+    /// The offset after the record that last fenced each broker. Snapshots do not have it, so it does not distinguish images.
+    private struct Fencings: Equatable {
+        var offsets: [NodeId: Offset] = [:]
+
+        static func == (left: Fencings, right: Fencings) -> Bool { true }
+    }
+
+    /// Whether a record that was replayed after the image ended at `offset` has fenced the broker, even if it is unfenced again.
+    package func wasFenced(_ id: NodeId, since offset: Offset) -> Bool { fencings.offsets[id].map { $0 > offset } ?? false }
 
     package init(clusterId: String) { self.clusterId = clusterId }
 
@@ -107,9 +118,13 @@ package struct ClusterImage: Sendable, Equatable {
         switch record {
         case .registerBroker(let record): brokers[NodeId(record.brokerId)] = BrokerImage(record)
         case .unregisterBroker(let record): brokers[NodeId(record.brokerId)] = nil
-        case .fenceBroker(let record): brokers[NodeId(record.id)]?.isFenced = true
+        case .fenceBroker(let record):
+            brokers[NodeId(record.id)]?.isFenced = true
+            fencings.offsets[NodeId(record.id)] = endOffset
         case .unfenceBroker(let record): brokers[NodeId(record.id)]?.isFenced = false
-        case .brokerRegistrationChange(let record): brokers[NodeId(record.brokerId)]?.apply(record)
+        case .brokerRegistrationChange(let record):
+            brokers[NodeId(record.brokerId)]?.apply(record)
+            if record.fenced > 0 { fencings.offsets[NodeId(record.brokerId)] = endOffset }
         case .registerController(let record): controllers[NodeId(record.controllerId)] = record
         case .unregisterController(let record): controllers[NodeId(record.controllerId)] = nil
         case .topic, .partition, .partitionChange, .removeTopic, .clearElr: applyTopic(record)

@@ -45,17 +45,20 @@ package struct TopicConfiguration: Hashable, Sendable {
     package var dedupMilliseconds: Int64 = 0
     /// Nil unless the records are copied to the bucket.
     package var tiering: TieringConfiguration?
+    /// Whether `durability` is `fsync` unless the operator has set it.
+    package let syncsByDefault: Bool
 
     /// Combines, in this order of precedence, the topic's own values, the dynamic values of the broker and of the cluster, and
     /// the configuration of the node.
     package init(
         topic: [String: String], brokerDynamic: [String: String], clusterDynamic: [String: String],
-        node: NodeConfiguration
+        node: NodeConfiguration, syncsByDefault: Bool = false
     ) {
+        self.syncsByDefault = syncsByDefault
         queue = QueueConfiguration(topic)
         dedupMilliseconds = Int64(topic[TopicConfiguration.dedupKey].flatMap(wholeNumber) ?? 0)
         let layers = TopicLayers(
-            topic: topic, brokerDynamic: brokerDynamic, clusterDynamic: clusterDynamic, node: node)
+            topic: topic, brokerDynamic: brokerDynamic, clusterDynamic: clusterDynamic, node: node, syncsByDefault: syncsByDefault)
         let roll = TieringConfiguration.rollKey
         tiering = TieringConfiguration(topic, layers, roll: brokerDynamic[roll] ?? clusterDynamic[roll] ?? node[roll])
         func int(_ key: String) -> Int { layers[key].flatMap(wholeNumber) ?? 0 }
@@ -123,11 +126,13 @@ package struct TopicLayers: Sendable {
     private let brokerDynamic: [String: String]
     private let clusterDynamic: [String: String]
     private let node: NodeConfiguration
+    private let syncsByDefault: Bool
 
     package init(
         topic: [String: String], brokerDynamic: [String: String], clusterDynamic: [String: String],
-        node: NodeConfiguration
+        node: NodeConfiguration, syncsByDefault: Bool = false
     ) {
+        self.syncsByDefault = syncsByDefault
         self.topic = topic
         self.brokerDynamic = brokerDynamic
         self.clusterDynamic = clusterDynamic
@@ -151,7 +156,9 @@ package struct TopicLayers: Sendable {
             if let value = node.configured[synonym]?.value {
                 found.append(Found(name: synonym, value: scaled(value, synonym), source: .node))
             }
-            if index == synonyms.count - 1, let value = KeyTable.broker[synonym]?.defaultValue {
+            if syncsByDefault, key == "durability" {
+                found.append(Found(name: synonym, value: "fsync", source: .defaultValue))
+            } else if index == synonyms.count - 1, let value = KeyTable.broker[synonym]?.defaultValue {
                 found.append(Found(name: synonym, value: scaled(value, synonym), source: .defaultValue))
             }
         }

@@ -9,6 +9,11 @@ package enum TopicName {
     package static let metadata = "__cluster_metadata"
     /// The topics in which delayed records wait have this name, and then the day on which they are due.
     package static let delayedPrefix = "__delayed-"
+    package static let shareState = "__share_group_state"
+    /// The internal topics that refer to the records of queues: their acknowledgements and their open transactions.
+    package static let queueState = [shareState, "__transaction_state"]
+    /// `martlet queue create --dead-letters` names its topics this way.
+    package static let queueDeadLettersPrefix = "dlq.queue."
 
     /// Why `name` is not valid, in Kafka's words; nil if it is.
     package static func validationError(for name: String) -> String? {

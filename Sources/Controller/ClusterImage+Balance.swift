@@ -52,11 +52,6 @@ extension ClusterImage {
 
     var balanceEntries: [String: String] { configuration(.group, BalanceLedger.group) }
 
-    /// Whether the balance has moved the leader or a replica of the partition lately.
-    package func wasMovedByBalance(_ id: TopicIdPartition) -> Bool {
-        !balanceEntries.isEmpty && balanceEntries[BalanceLedger.key(id)] != nil
-    }
-
     /// The broker to which the balance copies the partition now; nil if it does not.
     package func balanceTarget(of id: TopicIdPartition) -> NodeId? {
         guard let partition = topics[id.topicId]?.partitions[id.partition], !partition.adding.isEmpty else { return nil }

@@ -73,16 +73,10 @@ extension Controller {
     /// It is no error if the topic exists: the broker then looks whether that is the queue which it wants.
     private mutating func createQueue(_ resource: ResourceChange, _ limits: [NodeId: Int]) throws(ApiError) -> [VersionedRecord] {
         guard image.topicIds[resource.name] == nil else { return [] }
-        var settings = resource.changes.map { ($0.key, $0.value) }
+        let settings = resource.changes.map { ($0.key, $0.value) }
         guard settings.contains(where: { $0.0 == QueueConfiguration.declarationKey }) else { throw ApiError(.invalidRequest) }
         var topic = CreateTopicsRequest.CreatableTopic()
         (topic.name, topic.numPartitions, topic.replicationFactor) = (resource.name, 1, -1)
-        // Clients of AMQP cannot ask for replicas, and expect that a queue outlives a node.
-        if node.origin(of: "default.replication.factor") == .defaultValue {
-            let count = image.brokers.values.count { $0.knowsQueues && !$0.isCordoned }
-            topic.replicationFactor = Int16(clamping: min(max(count, 1), 3))
-            if count >= 3, layers(topic: [:])["min.insync.replicas"] == "1" { settings.append(("min.insync.replicas", "2")) }
-        }
         topic.configs = settings.map { key, value in CreateTopicsRequest.CreatableTopicConfig { ($0.name, $0.value) = (key, value) }
         }
         let decision = createTopics(CreateTopicsRequest { $0.topics = [topic] }, limits: limits)

@@ -137,7 +137,7 @@ extension Controller {
         }
     }
 
-    private static let minimumInSync = "min.insync.replicas"
+    static let minimumInSync = "min.insync.replicas"
 
     /// All leaders and the controller must use the same `min.insync.replicas` (KIP-966).
     private func checkMinimum(_ kind: ConfigurationResource.Kind, _ name: String, _ value: String?) throws(ApiError) {
@@ -273,6 +273,7 @@ extension Controller {
         switch kind {
         case .topic: try checkTopicValue(key, value)
         case .broker where key.hasPrefix(TieringConfiguration.removalPrefix): try checkRemoval(key, value, of: name)
+        case .broker where key.hasPrefix(TieringConfiguration.writerPrefix): try checkWriter(key, value, of: name)
         case .broker where ListenerKey.isStore(key):
             guard !name.isEmpty else {
                 throw ApiError(

@@ -15,6 +15,19 @@ extension Controller {
         return configuration.merging(defaults) { own, _ in own }
     }
 
+    /// Gives a new queue or its dead-letter topic up to three replicas, unless the request or the operator has chosen a number. AMQP clients
+    /// cannot ask for replicas, and expect a queue to outlive a node.
+    func applyQueueReplication(to topic: inout CreateTopicsRequest.CreatableTopic, _ configuration: inout [String: String]) {
+        let queue = QueueConfiguration(configuration)
+        guard queue.isQueue || queue.isDeclared || topic.name.hasPrefix(TopicName.queueDeadLettersPrefix),
+            topic.replicationFactor == -1, topic.assignments.isEmpty, node.origin(of: "default.replication.factor") == .defaultValue
+        else { return }
+        let count = image.brokers.values.count { $0.knowsQueues && !$0.isCordoned }
+        topic.replicationFactor = Int16(clamping: min(max(count, 1), 3))
+        let key = Controller.minimumInSync
+        if count >= 3, configuration[key] == nil, layers(topic: [:])[key] == "1" { configuration[key] = "2" }
+    }
+
     /// Checks the settings of queues in the configuration of the topic `name`, whose partitions have these replicas.
     func checkQueue(_ name: String, _ configuration: [String: String], replicas: [[NodeId]]) throws(ApiError) {
         let queue = QueueConfiguration(configuration)
@@ -79,5 +92,21 @@ extension Controller {
     func groupRemoval(ofDeleted name: String) -> [VersionedRecord] {
         guard queue(name).isQueue else { return [] }
         return image.configuration(.group, name).keys.sorted().map { Controller.configRecord(.group, name, $0, nil) }
+    }
+}
+
+extension ClusterImage {
+    /// Whether the topic is a queue or an AMQP stream.
+    package func isQueue(topic name: String) -> Bool {
+        let queue = QueueConfiguration(configuration(.topic, name))
+        return queue.isQueue || queue.isDeclared
+    }
+
+    /// Whether the default `durability` of a topic is `fsync`. Users of queues expect a confirmed message to survive a power loss on all
+    /// nodes, and that includes its delay, its dead letter and its acknowledgement. A transaction that its coordinator has forgotten
+    /// would block the queue.
+    package func syncsByDefault(topic name: String) -> Bool {
+        if TopicName.queueState.contains(name) { return topics.values.contains { isQueue(topic: $0.name) } }
+        return isQueue(topic: name) || TopicName.day(ofDelayed: name) != nil || name.hasPrefix(TopicName.queueDeadLettersPrefix)
     }
 }

@@ -18,12 +18,12 @@ package enum SupportedFeatures {
     ]
 
     /// Returns the supported features as a request or record of a registration has them, and the level of `ClusterFeature`.
-    package static func registered<Feature: FeatureFields>() -> [Feature] {
+    package static func registered<Feature: FeatureFields>(hasBucket: Bool = false) -> [Feature] {
         all.map { Feature(name: $0.name, levels: $0.range) }
             + [
                 Feature(name: BrokerImage.queuesFeature, levels: 0...1),
                 Feature(name: ClusterFeature.levelName, levels: 0...ClusterFeature.latestLevel),
-            ]
+            ] + (hasBucket ? [Feature(name: BrokerImage.bucketFeature, levels: 0...1)] : [])
     }
 
     /// The feature levels of a new cluster. The level of `kraft.version` is in a control record.

@@ -84,6 +84,15 @@ extension Controller {
         }
     }
 
+    func checkWriter(_ key: String, _ value: String, of broker: String) throws(ApiError) {
+        let id = key.dropFirst(Tiering.writerPrefix.count)
+        guard broker.isEmpty, id.count == 8, id.allSatisfy(\.isHexDigit), value == Tiering.trustedWriter else {
+            throw ApiError(
+                .invalidConfig,
+                "Expected \(Tiering.writerPrefix)ID=\(Tiering.trustedWriter) with 8 hex digits, for the whole cluster.")
+        }
+    }
+
     /// Completes a change of a topic's configuration. A topic that gives up its objects gets a new id for later ones, since their purge
     /// may still be running then.
     func changeTiering(_ name: String, _ after: inout [String: String], before: [String: String]) throws(ApiError)

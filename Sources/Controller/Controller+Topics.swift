@@ -97,6 +97,8 @@ extension Controller {
             configuration[entry.name] = value
         }
         try checkTopic(configuration)
+        var topic = topic
+        applyQueueReplication(to: &topic, &configuration)
         let (name, queue) = (topic.name, QueueConfiguration(configuration))
         let requirements = ReplicaRequirements(topic: name, configuration: configuration)
         let assignments = try replicas(for: topic, queue, requirements, room)

@@ -84,6 +84,9 @@ package final class CoordinatorDriver<Core: CoordinatorCore> {
     /// The state of each coordinator that has read its log.
     package var cores: [Core] { contexts.values.filter(\.coordinator.isActive).map(\.coordinator.core) }
 
+    /// The partitions of those coordinators.
+    package var activePartitions: [Int32] { contexts.filter(\.value.coordinator.isActive).map(\.key) }
+
     private var moment: Moment {
         Moment(now: loop.now, wallClock: replicas.node.wallClock, expiryClock: replicas.local.maintenance.time())
     }

@@ -27,6 +27,8 @@ package final class GroupCoordinators {
     /// The groups of each coordinator of this loop.
     package var samples: [GroupSample] { driver.cores.map(\.sample) }
 
+    package var activePartitions: [Int32] { driver.activePartitions }
+
     package func updateView() { driver.updateView() }
 
     package func close() { driver.close() }

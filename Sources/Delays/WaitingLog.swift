@@ -180,6 +180,7 @@ final class WaitingLog {
             guard generation == self.generation else { return }
             guard let loaded else { return after(.seconds(5), retry) }
             (state, isLoaded) = (loaded.state, true)
+            state.retireProducerIds()
             releases.send(state.targets.filter { $1.release != nil }.keys.sorted())
             retry()
         }

@@ -125,6 +125,15 @@ package struct WaitingState: Sendable {
 
     // MARK: Releases
 
+    /// Makes the next releases use new producer IDs. If the log has lost its tail, the targets already have the next sequence numbers,
+    /// and would drop new records as duplicates. A pending release keeps its ID.
+    mutating func retireProducerIds() {
+        for id in Array(targets.keys) {
+            targets[id]?.producerId = -1
+            targets[id]?.sequence = 0
+        }
+    }
+
     package mutating func setProducerId(_ id: Int64, of target: DelayTarget) {
         if targets[target]?.producerId == -1 { targets[target]?.producerId = id }
     }

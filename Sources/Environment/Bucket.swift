@@ -77,7 +77,8 @@ package struct BucketResponse: Sendable {
 package struct BucketError: Error, Hashable, Sendable, CustomStringConvertible {
     package enum Kind: String, CaseIterable, Sendable {
         case notFound, conditionFailed, unconfigured, noBucket, wrongRegion, noCredentials, badCredentials, expiredCredentials
-        case denied, wrongClock, full, busy, frozen, unreachable, untrusted, serverFailure, localFailure, other
+        case denied, wrongClock, full, busy, frozen, unreachable, untrusted, serverFailure, localFailure, notImplemented,
+            unconfirmed, other
     }
 
     package var kind: Kind
@@ -101,7 +102,8 @@ package struct BucketError: Error, Hashable, Sendable, CustomStringConvertible {
         case .noCredentials:
             (
                 "there are no credentials",
-                "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or give the broker a shared file or a web identity"
+                "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or give the broker a shared file or a web identity; for a role, "
+                    + "set martlet.remote.credentials=container or instance"
             )
         case .badCredentials: ("the store does not accept the key", key)
         case .expiredCredentials: ("the key has expired", key)
@@ -115,6 +117,9 @@ package struct BucketError: Error, Hashable, Sendable, CustomStringConvertible {
         case .untrusted: ("the certificate of the store is not trusted", "name its authority in martlet.remote.ca.file")
         case .serverFailure: ("the store fails", "see its own log; some stores fail in this way when they are full")
         case .localFailure: ("this machine cannot read or keep the records", "check its disk; the log of the broker has the reason")
+        case .notImplemented:
+            ("the store does not implement a request", "use a store with S3's PUT, ranged GET, DELETE and ListObjectsV2")
+        case .unconfirmed: ("an uploaded object is not in the store's listing", "see the store's own log, and any proxy before it")
         case .other: ("the store refuses a request", "the log of the broker has its words; check \(s3)endpoint.url")
         }
     }

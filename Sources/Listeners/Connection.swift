@@ -66,6 +66,7 @@ package final class Connection {
     /// Differs from those of all other connections since the start of the node, and rises within a loop.
     package let number: UInt64
     package let owner: LoopConnections
+    package private(set) var memory: RequestMemory
     private(set) var state = State.reading
     /// Nil before `start`, and after the end.
     private(set) var session: (any Session)?
@@ -79,6 +80,7 @@ package final class Connection {
 
     init(_ transport: any Transport, _ listener: Entrance, _ owner: LoopConnections, number: UInt64) {
         (self.transport, self.listener, self.owner, self.number) = (transport, listener, owner, number)
+        memory = owner.clientMemory
         openedAt = owner.loop.now
         traffic = ConnectionTraffic(openedAt: openedAt)
     }
@@ -89,6 +91,16 @@ package final class Connection {
     }
 
     // MARK: Bytes
+
+    package var isFromBroker: Bool { memory === owner.brokerMemory }
+
+    /// Moves the connection to the brokers' budget. Call it before its first message is complete, and `expect` that message again.
+    package func markAsFromBroker() {
+        let counted = countedPartialBytes
+        partial = .none
+        isAwaitingRoom = false
+        exchange(&memory, with: owner.brokerMemory).release(counted)
+    }
 
     /// Memory for the next bytes while the loop has no room for long messages.
     package func smallReceiveTarget() -> ReceiveTarget {
@@ -111,17 +123,17 @@ package final class Connection {
         return true
     }
 
-    /// A message has arrived whole. The loop counts its bytes until the session calls `owner.release`.
+    /// A message has arrived whole. The loop counts its bytes until the session calls `memory.release`.
     package func hold(_ byteCount: Int) {
-        owner.heldBytes += byteCount - countedPartialBytes
+        memory.heldBytes += byteCount - countedPartialBytes
         partial = .none
     }
 
     /// Counts the message that has arrived in part, if it is small or if the loop has room.
     package func admitPartial() {
         guard case .awaitingRoom(let byteCount) = partial, state != .closed, state != .draining else { return }
-        guard byteCount <= Connection.smallMax || owner.admits(byteCount) else { return }
-        owner.heldBytes += byteCount
+        guard byteCount <= Connection.smallMax || memory.admits(byteCount) else { return }
+        memory.heldBytes += byteCount
         partial = .arriving(byteCount: byteCount, deadline: arrivalDeadline(byteCount))
     }
 
@@ -147,11 +159,11 @@ package final class Connection {
             switch partial {
             case .arriving: false
             case .awaitingRoom: true
-            case .none: !isIdle && !owner.hasRoom
+            case .none: !isIdle && !memory.hasRoom
             }
         if lacksRoom, !isAwaitingRoom {
             isAwaitingRoom = true
-            owner.awaitRoom(self)
+            memory.awaitRoom(self)
         }
         let mayRead = canTakeMore && !lacksRoom
         guard mayRead != (state == .reading) else { return }
@@ -212,7 +224,7 @@ package final class Connection {
         let (ended, counted) = (session, countedPartialBytes)
         (session, partial) = (nil, .none)
         owner.removed(self)
-        owner.release(counted)
+        memory.release(counted)
         ended?.end()
     }
 }

@@ -44,8 +44,8 @@ package final class Listeners: Sendable {
     let loops: PerLoop<LoopConnections>
     let connectionGate: Mutex<ConnectionGate>
     let clientLimits: ClientLimits
-    /// A message is under way that is larger than the room of a loop.
-    private let hasHugeMessage = Atomic(false)
+    /// The senders with a message under way that is larger than a loop's budget.
+    private let hugeMessages = Mutex<Set<RequestMemory.Sender>>([])
     private let state = Mutex(State())
 
     private struct State: Sendable {
@@ -122,10 +122,10 @@ package final class Listeners: Sendable {
     }
 
     /// Returns false if another such message is under way; then `LoopConnections.admitWaiting` is called at its end.
-    func beginHugeMessage() -> Bool { !hasHugeMessage.exchange(true, ordering: .relaxed) }
+    func beginHugeMessage(from sender: RequestMemory.Sender) -> Bool { hugeMessages.withLock { $0.insert(sender).inserted } }
 
-    func endHugeMessage() {
-        hasHugeMessage.store(false, ordering: .relaxed)
+    func endHugeMessage(from sender: RequestMemory.Sender) {
+        hugeMessages.withLock { _ = $0.remove(sender) }
         for loop in loops.all { loop.confinement.post { loop.value.admitWaiting() } }
     }
 }

@@ -12,24 +12,16 @@ package import Monitoring
 import Quotas
 
 package final class LoopConnections {
-    /// Shorter messages never count as huge.
-    private static let hugeMin = 1 << 20
     /// Time that peers have to read the last bytes when the node stops.
     private static let drainTimeout: Duration = .seconds(5)
 
     package let loop: any EventLoop
     package let logger: Logger
     private let listeners: Listeners
-    /// Bytes of messages that the loop holds, from the first part of one until it is handled.
-    private let heldBytesMax: Int
+    let clientMemory: RequestMemory
+    let brokerMemory: RequestMemory
     private let idleMax: Duration
     private var connections: [ObjectIdentifier: Connection] = [:]
-    /// Connections that read nothing until the loop has room, in the order in which they began to wait.
-    private var awaitingRoom: [ObjectIdentifier] = []
-    /// Bytes of messages that are not handled, including those that have arrived in part. Never negative.
-    package internal(set) var heldBytes = 0
-    /// One of them is larger than the room of the loop, which has none until it ends.
-    private var hasHugeMessage = false
     private var lastIdleCheck: Instant
     private var isDraining = false
     private var onDrained: (() -> Void)?
@@ -46,7 +38,9 @@ package final class LoopConnections {
         let node = listeners.node
         (self.loop, self.listeners, logger, lastIdleCheck) = (loop, listeners, node.logger, loop.now)
         let queued = node.configuration.int("queued.max.request.bytes")
-        heldBytesMax = max((queued > 0 ? queued : node.environment.memoryBytes / 4) / node.environment.loops.count, 1)
+        let share = (queued > 0 ? queued : node.environment.memoryBytes / 4) / node.environment.loops.count
+        clientMemory = RequestMemory(for: .clients, bytesMax: share, listeners)
+        brokerMemory = RequestMemory(for: .brokers, bytesMax: share / 4, listeners)
         let idle = node.configuration.int("connections.max.idle.ms")
         idleMax = idle < 0 ? .seconds(Int64.max / 2_000_000_000) : .milliseconds(idle)
         listeners.loops.set(self, in: loop)
@@ -119,37 +113,12 @@ package final class LoopConnections {
 
     // MARK: Bytes of messages
 
-    package var hasRoom: Bool { heldBytes < heldBytesMax }
+    package var heldBytes: Int { clientMemory.heldBytes + brokerMemory.heldBytes }
 
-    /// Whether a message of `count` bytes may arrive now. If it is, the caller holds them. Of the messages that are larger than the room of a
-    /// loop the node takes one at a time.
-    func admits(_ count: Int) -> Bool {
-        guard hasRoom else { return false }
-        // A shorter one may have arrived whole, and so without this question.
-        guard count > max(heldBytesMax, LoopConnections.hugeMin) else { return true }
-        hasHugeMessage = hasHugeMessage || listeners.beginHugeMessage()
-        return hasHugeMessage
-    }
-
-    package func release(_ count: Int) {
-        precondition(count <= heldBytes, "only bytes that were held are released")
-        heldBytes -= count
-        if hasHugeMessage, hasRoom {
-            hasHugeMessage = false
-            listeners.endHugeMessage()
-        }
-        admitWaiting()
-    }
-
-    /// Lets the connections go on that wait for room, if there is some.
     func admitWaiting() {
-        guard !awaitingRoom.isEmpty, hasRoom else { return }
-        let waiting = awaitingRoom
-        awaitingRoom = []
-        for id in waiting { connections[id]?.roomReturned() }
+        brokerMemory.admitWaiting()
+        clientMemory.admitWaiting()
     }
-
-    func awaitRoom(_ connection: Connection) { awaitingRoom.append(ObjectIdentifier(connection)) }
 
     // MARK: Closing
 

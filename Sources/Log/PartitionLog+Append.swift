@@ -99,9 +99,9 @@ extension PartitionLog {
 
     /// Assigns the next offsets to `count` batches, in order, and decides where segments end. Touches no file. Leaves out batches that
     /// repeat earlier ones, skip sequence numbers, come from a fenced producer, or begin a transaction without a permit. `batch` returns the
-    /// batch with that index, and where it comes from. `hasRoom` is asked for each batch of a producer that is not left out by then.
+    /// batch with that index, and where it comes from. `hasRoom` gets the index of each batch of a producer that is not left out by then.
     package func plan(
-        _ count: Int, epoch: LeaderEpoch, at now: Instant, hasRoom: ((BatchHeader) -> Bool)? = nil,
+        _ count: Int, epoch: LeaderEpoch, at now: Instant, hasRoom: ((Int) -> Bool)? = nil,
         _ batch: (Int) -> (RecordBatch, AppendOrigin)
     ) -> AppendPlan {
         let configuration = configuration
@@ -110,7 +110,7 @@ extension PartitionLog {
             for index in 0..<count {
                 var (batch, origin) = batch(index)
                 var verdict = writer.verdict(on: batch, from: origin)
-                if let hasRoom, verdict == .append, origin.needsRoom, !hasRoom(batch.header) { verdict = .noRoom }
+                if let hasRoom, verdict == .append, origin.needsRoom, !hasRoom(index) { verdict = .noRoom }
                 switch verdict {
                 case .append:
                     assert(

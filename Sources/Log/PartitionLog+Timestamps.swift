@@ -123,7 +123,9 @@ extension PartitionLog {
                 let older = try requireRemote().maxTimestamp(in: view.startOffset..<view.localStartOffset),
                 older >= local?.timestamp ?? .none
             else { return local }
-            return try firstOffset(atOrAfter: older, limit: limit, wait) ?? local
+            if let found = try firstOffset(atOrAfter: older, limit: limit, wait) { return found }
+            let first = try requireRemote().piece(holding: view.startOffset)
+            return try firstOffset(first.view(from: first.offsets.lowerBound), atOrAfter: older, limit: limit, wait) ?? local
         }
     }
 

@@ -51,6 +51,7 @@ package struct AmqpSample: Hashable, Sendable {
     /// Channels that have published.
     package var publishers = 0
     package var queues: [Queue] = []
+    package var stalls: [QueueStall] = []
     package var lacksMemory = false
     package var lacksDisk = false
 

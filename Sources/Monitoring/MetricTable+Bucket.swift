@@ -22,6 +22,10 @@ package struct BucketSample: Sendable {
         package var (deletedBytes, deletedObjects) = (0, 0)
         /// Offsets that neither the disk nor the bucket has.
         package var missing = 0
+        /// Offsets that are not uploaded, because the leader's copy is damaged.
+        package var unreadable = 0
+        /// Writers from another history that have objects among this topic's.
+        package var foreignWriters = 0
         /// For how long a record that should be in the bucket has not been.
         package var lateness = Duration.zero
 
@@ -67,6 +71,15 @@ extension MetricTable {
             "martlet_bucket_lateness_seconds", by: "topic",
             help: "For how long a record has been older than martlet.remote.roll.ms without its upload."
         ) { $0.byTopic(\.lateness) },
+        .gauge(
+            "martlet_bucket_unreadable_records", by: "topic",
+            help: "Offsets that are not uploaded because the leader's copy is damaged."
+        ) {
+            $0.byTopic(\.unreadable)
+        },
+        .gauge("martlet_bucket_foreign_writers", by: "topic", help: "Writers of ignored objects, from a copy of this cluster.") {
+            $0.byTopic(\.foreignWriters)
+        },
         .gauge("martlet_bucket_missing_records", by: "topic", help: "Offsets that neither the disk nor the bucket has.") {
             $0.byTopic(\.missing)
         },

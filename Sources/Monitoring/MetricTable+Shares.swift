@@ -22,6 +22,16 @@ extension MetricTable {
             help: "Records that wait since their dead letters could not be written."
         ) { sample in sample.shares.map { LabeledValue($0.group, $0.topic, value: $0.unwrittenCount) } },
         .gauge(
+            "martlet_queue_stalled_seconds", by: "topic", "operation",
+            help: "How long an operation of a queue or share group has made no progress."
+        ) { sample in
+            let stalls = sample.loops.flatMap { $0.shares.stalls + ($0.shares.amqp?.stalls ?? []) }
+            let longest = Dictionary(stalls.map { ([$0.topic, $0.operation.rawValue], $0.duration) }, uniquingKeysWith: max)
+            return longest.sorted { $0.value > $1.value }.prefix(NodeSample.sharesMax).map {
+                LabeledValue($0.key[0], $0.key[1], value: $0.value)
+            }
+        },
+        .gauge(
             "martlet_share_waiting_records", by: "group", "topic",
             help: "Records that wait for a member of a share group, delayed ones included: the length of a queue."
         ) { sample in sample.shares.map { LabeledValue($0.group, $0.topic, value: $0.waitingCount) } },

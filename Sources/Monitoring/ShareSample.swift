@@ -50,6 +50,28 @@ package struct ShareCounters: Hashable, Sendable {
     }
 }
 
+/// An operation of a queue or share group that makes no progress.
+package struct QueueStall: Hashable, Sendable {
+    package enum Operation: String, Sendable {
+        case state = "load or store acknowledgements"
+        case publish = "store AMQP publishes"
+        case read = "read the next message"
+        case deadLetter = "route dead letters"
+    }
+
+    let topic: String
+    let operation: Operation
+    let duration: Duration
+
+    /// Returns nil for a wait that is normal.
+    package init?(_ topic: String, _ operation: Operation, for duration: Duration) {
+        guard duration >= .seconds(1) else { return nil }
+        self.topic = topic
+        self.operation = operation
+        self.duration = duration
+    }
+}
+
 /// The share groups of one loop.
 package struct LoopShares: Hashable, Sendable {
     package var samples: [ShareSample]
@@ -57,6 +79,7 @@ package struct LoopShares: Hashable, Sendable {
     package var sessionCount: Int
     /// Records that have failed too often and got no dead letters, by group and topic, if the last one did so within an hour.
     package var failures: [[String]: Int] = [:]
+    package var stalls: [QueueStall] = []
     package var amqp: AmqpSample?
 
     package init(samples: [ShareSample] = [], counters: ShareCounters = ShareCounters(), sessionCount: Int = 0) {

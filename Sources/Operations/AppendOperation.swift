@@ -48,6 +48,8 @@ package final class AppendOperation {
     /// Parts without a result, including those that are not added yet.
     private var remaining: Int
     private var timer: TimerToken?
+    /// The batches whose delayed records are stored, by part.
+    private var admitted: [Int: BatchHeader]?
     /// What the loop may still decompress for this operation.
     private var briefBudget = ProduceBatchValidator.briefBytesMax
     /// For how long the client should send nothing, since a disk gets full.
@@ -144,11 +146,12 @@ package final class AppendOperation {
         let loop = context.loop
         let operation = Confined(self, to: loop)
         let appendTime = batch.appendTime
-        replica.append(
-            AppendRequest(batch, acks: acks, from: origin) { progress in
-                if loop.isInside { return operation.value.handleProgress(progress, part, appendTime) }
-                loop.post { operation.value.handleProgress(progress, part, appendTime) }
-            }, on: loop)
+        var request = AppendRequest(batch, acks: acks, from: origin) { progress in
+            if loop.isInside { return operation.value.handleProgress(progress, part, appendTime) }
+            loop.post { operation.value.handleProgress(progress, part, appendTime) }
+        }
+        request.isAdmitted = admitted?[part] != nil
+        replica.append(request, on: loop)
     }
 
     // MARK: Delayed records
@@ -186,7 +189,9 @@ package final class AppendOperation {
             { [self] (result: AppendResult?) in
                 switch result {
                 case nil: store(found, replica, part)
-                case .rejected(let error): fail(part, .log(error))
+                case .rejected(let error):
+                    if error != .outOfOrderSequence { awaitRetry(of: found.rest.header, part) }
+                    fail(part, .log(error))
                 case .appended, .duplicate: append(rest: found.rest, replica, part)
                 }
                 caller.resumeConnection()
@@ -206,6 +211,7 @@ package final class AppendOperation {
             context.storeDelayed(parcel, .milliseconds(timeout)) { [self] in
                 (remaining, areStored) = (remaining - 1, areStored && $0)
                 guard remaining == 0 else { return }
+                if areStored { admitted = (admitted ?? [:]).merging([part: found.rest.header]) { $1 } }
                 areStored ? append(rest: found.rest, replica, part) : failDelay(of: found.rest, part)
                 caller.resumeConnection()
             }
@@ -217,7 +223,12 @@ package final class AppendOperation {
         append(rest, replica, part)
     }
 
+    private func awaitRetry(of header: BatchHeader, _ part: Int) {
+        parts[part].topic?.replicas[parts[part].partition]?.awaitRetry(of: header, at: context.loop.now)
+    }
+
     private func failDelay(of batch: RecordBatch, _ part: Int) {
+        awaitRetry(of: batch.header, part)
         let wasFirst = batch.header.hasProducerId && batch.header.baseSequence == 0
         if wasFirst { caller.pauseConnection() }
         fail(part, .notDelayed(wasFirst: wasFirst))
@@ -228,7 +239,9 @@ package final class AppendOperation {
     private func handleProgress(_ progress: AppendProgress, _ part: Int, _ appendTime: Timestamp) {
         switch progress {
         case .parked: startWaiting()
-        case .done(let result): complete(part, AppendOutcome(result, appendTime: appendTime))
+        case .done(let result):
+            if case .rejected = result, let header = admitted?[part] { awaitRetry(of: header, part) }
+            complete(part, AppendOutcome(result, appendTime: appendTime))
         }
     }
 

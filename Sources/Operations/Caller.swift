@@ -6,6 +6,8 @@ package enum WakeReason {
     case disconnected
     /// The node stops: the request gets what there is.
     case nodeStopping
+    /// A follower wants the response to its fetch now.
+    case interrupted
 }
 
 /// A request in flight. Owner: the loop of its connection.

@@ -23,6 +23,8 @@ package struct OffsetSearch: Sendable {
         case greatestTime
         /// The last offset that the bucket has without a hole (KIP-1005), and the first one behind it (KIP-1023).
         case lastUploaded, firstPending
+        /// Starts the upload of all records. The result is not an offset, but the number of records that remain.
+        case flushToBucket
         /// Where a follower begins whose next records are only in the bucket: at the first segment, or at that of `firstPending`.
         case beginning(skipsUploaded: Bool)
         /// No offset: only the errors of the partition.
@@ -47,7 +49,9 @@ package struct OffsetSearch: Sendable {
         /// one that clients have seen (KIP-207).
         var knowsHighWatermark = true
 
-        var readsRecords: Bool { ![.start, .localStart, .end, .lastUploaded, .firstPending, .nothing].contains(target) }
+        var readsRecords: Bool {
+            ![.start, .localStart, .end, .lastUploaded, .firstPending, .flushToBucket, .nothing].contains(target)
+        }
     }
 
     /// The most searches in logs that an event loop does at once.
@@ -153,6 +157,10 @@ package struct OffsetSearch: Sendable {
         case .lastUploaded:
             let end = replica.uploadedEnd
             return end > replica.log.startOffset ? TimestampedOffset(timestamp: .none, offset: end + -1) : nil
+        case .flushToBucket:
+            let target = replica.log.remote?.flush(upTo: replica.lastStableOffset) ?? replica.lastStableOffset
+            return TimestampedOffset(
+                timestamp: .none, offset: Offset(max(0, target - max(replica.uploadedEnd, replica.log.startOffset))))
         case .firstPending:
             let end = replica.uploadedEnd
             let isKnown = replica.log.configuration.remoteId != nil && end >= replica.log.localStartOffset

@@ -14,6 +14,8 @@ package enum LogEdge: Int64, Sendable {
     /// is not in the bucket.
     case firstBeginning = -100
     case lastBeginning = -101
+    /// Only Martlet has it. The leader uploads its records at once, and responds with the number that the bucket still lacks.
+    case flushToBucket = -102
 }
 
 /// What a broker has responded for one partition.

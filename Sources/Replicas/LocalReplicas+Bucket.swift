@@ -1,6 +1,7 @@
 // The work on the disk for replicas whose records are copied to the bucket. The room `Tiering` decides when. All of it is for the pool.
 
 package import Basics
+import ClusterImage
 package import Configuration
 package import Environment
 package import Log
@@ -10,7 +11,7 @@ import Synchronization
 /// The bucket has all records of a replica below `end`, as long as its log is not truncated and its objects have the same id.
 package struct UploadedRecords: Sendable {
     let replica: Partition
-    let end: Offset
+    package var end: Offset
     let truncationCount: Int
     let id: Uuid
     let configuration: TieringConfiguration
@@ -20,9 +21,23 @@ package struct UploadedRecords: Sendable {
             replica, end, truncationCount, id, configuration
         )
     }
+
+    fileprivate func expiredEnd(at now: Timestamp) throws(StorageError) -> Offset? {
+        var local = LogConfiguration()
+        local.retentionMilliseconds = configuration.localMilliseconds
+        local.retentionBytes = configuration.localBytes
+        return try replica.log.localExpiry(local, now: now, uploaded: min(end, replica.highWatermark))
+    }
 }
 
 extension LocalReplicas {
+    /// Returns the offset below which local retention would delete segments; nil if it keeps all.
+    package func expiredLocalEnd(of uploaded: UploadedRecords) -> Offset? {
+        logFailure("cannot check a log for segments that the bucket has", uploaded.replica.id) { () throws(StorageError) in
+            try uploaded.expiredEnd(at: maintenance.time())
+        } ?? nil
+    }
+
     /// Deletes the segments that the bucket has and local retention does not keep. `loop` writes the appends that wait while a segment rolls.
     package func removeLocalCopies(of all: [UploadedRecords], appendingOn loop: any EventLoop) {
         let now = maintenance.time()
@@ -46,14 +61,8 @@ extension LocalReplicas {
     }
 
     private func localExpiry(of uploaded: UploadedRecords, now: Timestamp, _ loop: any EventLoop) throws(StorageError) -> Offset? {
-        var local = LogConfiguration()
-        (local.retentionMilliseconds, local.retentionBytes) = (
-            uploaded.configuration.localMilliseconds, uploaded.configuration.localBytes
-        )
         let replica = uploaded.replica
-        guard let end = try replica.log.localExpiry(local, now: now, uploaded: min(uploaded.end, replica.highWatermark)) else {
-            return nil
-        }
+        guard let end = try uploaded.expiredEnd(at: now) else { return nil }
         if end > replica.log.view.active.base { _ = try replica.rollIfIdle(appendingOn: loop) }
         return end
     }
@@ -88,6 +97,16 @@ extension LocalReplicas {
         }
         state.withLock { _ = $0.unseenLeaders.insert(replica.id) }
         return false
+    }
+
+    /// The bucket may have committed records that an uncleanly elected leader lacks.
+    func compareWithBucketIfUnclean(_ replica: Partition, _ partition: PartitionImage) {
+        guard partition.leader == localId, partition.isRecovering, partition.replicas.count > 1, replica.leader == nil,
+            replica.log.configuration.remoteId != nil
+        else { return }
+        let id = TopicIdPartition(replica.topicId, replica.id.partition)
+        let compared = state.withLock { $0.comparedElections.updateValue(partition.leaderEpoch, forKey: id) }
+        if compared != partition.leaderEpoch { replica.log.markUnseen() }
     }
 
     /// Gives up the records in the bucket if the topic has done so.

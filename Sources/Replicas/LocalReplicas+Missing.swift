@@ -136,6 +136,7 @@ extension LocalReplicas {
         {
             suspect(replica.log, replica.topicId)
         }
+        compareWithBucketIfUnclean(replica, partition)
         guard let found = state.withLock({ $0.incomplete[id] }), found.topicId == replica.topicId,
             found.missing.state != .accepted, partition.leader != .none
         else { return partition.leader != localId || hasSeenBucket(replica) }

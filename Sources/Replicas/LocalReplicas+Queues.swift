@@ -10,7 +10,7 @@ import Synchronization
 
 extension LocalReplicas {
     /// An active segment with deleted records and more bytes than this is rolled after `staleTime`: else each quiet queue would keep a whole
-    /// segment of done records.
+    /// segment of done records. A disk that lacks space does not wait.
     private static let staleBytesMax = 64 << 10
     private static let staleTime = Duration.seconds(60)
     private static let rollsMax = 100
@@ -48,14 +48,16 @@ extension LocalReplicas {
         let now = environment.clock.now
         return staleSegments.withLock { known in
             var found: [Uuid: (base: Offset, since: Instant)] = [:]
+            var urgent: Set<Uuid> = []
             for queue in queues {
                 let view = queue.log.view
                 guard view.activeSize > LocalReplicas.staleBytesMax, view.startOffset > view.active.base else { continue }
                 let before = known[queue.topicId].flatMap { $0.base == view.active.base ? $0 : nil }
                 found[queue.topicId] = before ?? (view.active.base, now)
+                if queue.folder.lacksSpace { urgent.insert(queue.topicId) }
             }
             known = found
-            let due = found.filter { now - $0.value.since >= LocalReplicas.staleTime }
+            let due = found.filter { urgent.contains($0.key) || now - $0.value.since >= LocalReplicas.staleTime }
             return Set(due.sorted { ($0.value.since, $0.key) < ($1.value.since, $1.key) }.prefix(LocalReplicas.rollsMax).map(\.key))
         }
     }

@@ -3,6 +3,7 @@
 import Basics
 package import ClusterImage
 import Configuration
+import Controller
 import Environment
 package import Log
 import Metadata
@@ -71,7 +72,7 @@ extension LocalReplicas {
         let layers = RecentConfigurations.Layers(
             topic: image.configuration(.topic, topic.name),
             brokerDynamic: image.configuration(.broker, String(node.nodeId)),
-            clusterDynamic: image.configuration(.broker, ""))
+            clusterDynamic: image.configuration(.broker, ""), syncsByDefault: image.syncsByDefault(topic: topic.name))
         return recentConfigurations.withLock { $0.configuration(of: layers, node: node) }
     }
 

@@ -6,6 +6,7 @@
 package import Basics
 import ClusterImage
 package import Configuration
+import Controller
 package import Environment
 package import Log
 import Metadata
@@ -29,6 +30,8 @@ package final class LocalReplicas: Sendable {
         var incomplete: [TopicPartition: Incomplete] = [:]
         /// Empty replicas that are to lead, and look into the bucket first.
         var unseenLeaders: Set<TopicPartition> = []
+        /// The unclean election after which each replica was last compared with the bucket.
+        var comparedElections: [TopicIdPartition: LeaderEpoch] = [:]
         /// Log directories with an unreadable checkpoint that has not been written again.
         var lacksCheckpoints: Set<ObjectIdentifier> = []
         /// The node has registered with the epoch of a clean shutdown.
@@ -146,6 +149,11 @@ package final class LocalReplicas: Sendable {
                 defer { state.topicsToRetry = [] }
                 return state.topicsToRetry
             })
+        // The first queue changes the default durability of these topics.
+        let unsynced = TopicName.queueState.compactMap(before.topic).filter { !$0.configuration.syncsByDefault }
+        if !unsynced.isEmpty, ids.contains(where: { image.topics[$0].map { image.isQueue(topic: $0.name) } ?? false }) {
+            ids.formUnion(unsynced.map(\.id))
+        }
         // Deleted topics come first, since a new topic may have the name of a deleted one.
         retire(ids.sorted().filter { image.topics[$0] == nil }.compactMap { byId.removeValue(forKey: $0) })
         if isFirstWithRegistration { renameStrayReplicas(image) }
@@ -288,6 +296,7 @@ package final class LocalReplicas: Sendable {
         return Partition(
             id: id, topicId: topicId, log: log, folder: folder.health,
             highWatermark: checkpoints.highWatermarks[id] ?? log.startOffset, traffic: traffic.traffic(of: id.topic),
+            spacePriority: SpacePriority(topic: id.topic),
             onRoll: { [weak self] log in self?.syncSealed([log]) },
             onSyncDue: { [syncs, folders] partition in
                 // The replica may have moved to another log directory.

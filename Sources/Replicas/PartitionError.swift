@@ -76,7 +76,7 @@ extension AppendError {
         switch self {
         case .notLeader: .notLeaderOrFollower
         // Clients try again after this error. They drop a record at POLICY_VIOLATION and THROTTLING_QUOTA_EXCEEDED.
-        case .notEnoughReplicas, .queueIsFull, .idIsInTransaction: .notEnoughReplicas
+        case .notEnoughReplicas, .queueIsFull, .idIsInTransaction, .earlierBatchFailed: .notEnoughReplicas
         case .notEnoughReplicasAfterAppend: .notEnoughReplicasAfterAppend
         case .outOfOrderSequence: .outOfOrderSequenceNumber
         case .fencedProducerEpoch: .invalidProducerEpoch

@@ -9,6 +9,7 @@ struct RecentConfigurations {
         var topic: [String: String]
         var brokerDynamic: [String: String]
         var clusterDynamic: [String: String]
+        var syncsByDefault: Bool
     }
 
     private static let countMax = 8
@@ -19,7 +20,8 @@ struct RecentConfigurations {
     mutating func configuration(of layers: Layers, node: NodeConfiguration) -> TopicConfiguration {
         if let index = known.lastIndex(where: { $0.layers == layers }) { return known[index].configuration }
         let configuration = TopicConfiguration(
-            topic: layers.topic, brokerDynamic: layers.brokerDynamic, clusterDynamic: layers.clusterDynamic, node: node)
+            topic: layers.topic, brokerDynamic: layers.brokerDynamic, clusterDynamic: layers.clusterDynamic, node: node,
+            syncsByDefault: layers.syncsByDefault)
         if known.count == RecentConfigurations.countMax { known.removeFirst() }
         known.append((layers, configuration))
         return configuration

@@ -73,3 +73,13 @@ extension SyncPolicy {
             ageMax: topic.flushMilliseconds == .max ? nil : .milliseconds(topic.flushMilliseconds))
     }
 }
+
+extension SpacePriority {
+    init(topic: String) {
+        if topic == TopicName.shareState {
+            self = .acknowledgement
+        } else {
+            self = TopicName.isInternal(topic) && TopicName.day(ofDelayed: topic) == nil ? .coordinator : .producer
+        }
+    }
+}

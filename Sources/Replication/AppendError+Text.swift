@@ -11,6 +11,7 @@ extension AppendError: CustomStringConvertible {
         case .fencedCoordinatorEpoch: "a newer coordinator ended the transaction"
         case .transactionIsOpen: "the producer has a transaction open, and the record does not belong to it"
         case .transactionIsUnknown: "the coordinator of the transaction has not confirmed it"
+        case .earlierBatchFailed: "an earlier batch must be retried first"
         case .queueIsFull: "the queue is full"
         case .idIsInTransaction: "an open transaction has a record with the same martlet-id"
         case .storage(let error): "\(error)"

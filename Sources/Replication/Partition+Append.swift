@@ -14,6 +14,8 @@ package struct AppendRequest: Sendable {
     /// 0: no response; 1: a response after the write; -1: a response after all in-sync replicas have the records.
     package var acks: Int16
     package var origin: AppendOrigin
+    /// `predict` has found room for the batch, and its delayed records are stored. A full queue or disk must not reject it any more.
+    package var isAdmitted = false
     /// Called with `.done`, and with `.parked` before if the response must wait. On any thread.
     package var completion: @Sendable (AppendProgress) -> Void
 
@@ -72,6 +74,8 @@ package enum AppendError: Hashable, Sendable {
     case queueIsFull
     /// A record has the id of one in an open transaction, which may be committed or aborted.
     case idIsInTransaction
+    /// The producer must first retry an earlier batch that has delayed records.
+    case earlierBatchFailed
     case storage(StorageError)
 }
 
@@ -86,7 +90,8 @@ extension Partition {
             guard let hasEnoughInSync = state.leader?.hasEnoughInSync else { return .reject(.notLeader) }
             if request.acks == -1, !hasEnoughInSync { return .reject(.notEnoughReplicas) }
             // Last, since a rejected request needs no space.
-            guard folder.reserveSpace(request.batch.header.byteCount) else {
+            let priority = request.isAdmitted || request.batch.header.isControl ? .coordinator : spacePriority
+            guard folder.reserveSpace(request.batch.header.byteCount, priority: priority) else {
                 return .reject(.storage(.file(FileError(.noSpace, "append", path: folder.path))))
             }
             // Where one waits, others often follow.
@@ -104,11 +109,13 @@ extension Partition {
     }
 
     /// Begins the next use of the lane: another user, or all queued appends. Frees the lane if there is none.
-    func passLane(on loop: any EventLoop) {
+    func passLane(on loop: any EventLoop, appendsFirst: Bool = false) {
         enum Next { case none, other(@Sendable () -> Void), append([AppendRequest], LeaderEpoch, isChecked: Bool) }
         let next = state.withLock { state -> Next in
             assert(state.isWriting, "only the user of the lane passes it on")
-            if !state.laneWaiters.isEmpty { return .other(state.laneWaiters.removeFirst()) }
+            if !state.laneWaiters.isEmpty, !appendsFirst || state.queue.isEmpty || state.leader == nil {
+                return .other(state.laneWaiters.removeFirst())
+            }
             guard !state.queue.isEmpty, let epoch = state.leader?.epoch else {
                 state.isWriting = false
                 return .none
@@ -132,38 +139,13 @@ extension Partition {
     }
 
     func appendWithinLimits(_ requests: [AppendRequest], _ epoch: LeaderEpoch, on loop: any EventLoop) {
-        let isLimited = state.withLock { $0.limitsAppends }
-        append(requests, epoch, hasRoom: isLimited ? BacklogGate(self, epoch, at: loop.now).hasRoom : nil, on: loop)
-    }
-
-    /// Finds out what an append of a producer's batch would lead to, and appends nothing. `then` runs on any thread. It gets nil if the batch
-    /// would be appended.
-    package func predict(
-        _ batch: RecordBatch, acks: Int16, on loop: any EventLoop, then: @escaping @Sendable (AppendResult?) -> Void
-    ) {
-        let now = loop.now
-        acquireLane { _ in
-            let result = self.prediction(for: batch, acks: acks, at: now)
-            self.releaseLane(on: loop)
-            then(result)
-        }
-    }
-
-    private func prediction(for batch: RecordBatch, acks: Int16, at now: Instant) -> AppendResult? {
-        let (leader, isLimited, followsQueued) = state.withLock { state in
-            (state.leader, state.limitsAppends, state.queue.contains { $0.batch.header.producerId == batch.header.producerId })
-        }
-        guard let leader else { return .rejected(.notLeader) }
-        guard acks != -1 || leader.hasEnoughInSync else { return .rejected(.notEnoughReplicas) }
-        let verdict = log.verdict(on: batch, from: .producer())
-        guard verdict == .append || (verdict == .outOfOrder && followsQueued) else {
-            return AppendResult(verdict, at: .none, log.startOffset)
-        }
-        return isLimited && !BacklogGate(self, leader.epoch, at: now).hasRoom(for: batch.header) ? .rejected(.queueIsFull) : nil
+        guard state.withLock({ $0.limitsAppends }) else { return append(requests, epoch, hasRoom: nil, on: loop) }
+        let gate = BacklogGate(self, epoch, at: loop.now)
+        append(requests, epoch, hasRoom: { requests[$0].isAdmitted || gate.hasRoom(for: requests[$0].batch.header) }, on: loop)
     }
 
     private func append(
-        _ requests: [AppendRequest], _ epoch: LeaderEpoch, hasRoom: ((BatchHeader) -> Bool)?, on loop: any EventLoop
+        _ requests: [AppendRequest], _ epoch: LeaderEpoch, hasRoom: ((Int) -> Bool)?, on loop: any EventLoop
     ) {
         var plan = log.plan(requests.count, epoch: epoch, at: loop.now, hasRoom: hasRoom) {
             (requests[$0].batch, requests[$0].origin)
@@ -211,6 +193,7 @@ extension Partition {
         // Made when they are needed, since most requests need theirs once.
         func result(_ index: Int) -> AppendResult {
             let outcome = plan.outcome(index)
+            if case .outOfOrder = outcome.verdict { return outOfOrderResult(for: requests[index].batch.header, at: loop.now) }
             return AppendResult(outcome.verdict, at: outcome.baseOffset, start)
         }
         func waits(_ index: Int, _ waitsForSync: Bool, _ committed: Offset?) -> Bool {
@@ -301,7 +284,7 @@ extension [AppendRequest] {
 
 extension AppendResult {
     /// The result of a request whose batch had `verdict`, in a log that begins at `start`.
-    fileprivate init(_ verdict: ProducerStates.Verdict, at baseOffset: Offset, _ start: Offset) {
+    init(_ verdict: ProducerStates.Verdict, at baseOffset: Offset, _ start: Offset) {
         self =
             switch verdict {
             case .append: .appended(baseOffset: baseOffset, startOffset: start)

@@ -79,7 +79,11 @@ extension Partition {
         guard state.withLock({ $0.follower?.epoch == response.epoch }) else { return end(.outdated) }
         if let failure = folder.failure { return end(.failed(failure)) }
         guard continuesLog(response) else { return end(.misplaced) }
-        guard folder.reserveSpace(response.batches.reduce(0) { $0 + $1.header.byteCount }) else {
+        let priority = spacePriority == .producer && response.batches.allSatisfy(\.header.isControl) ? .coordinator : spacePriority
+        let byteCount = response.batches.reduce(0) { $0 + $1.header.byteCount }
+        guard byteCount == 0 || folder.reserveSpace(byteCount, priority: priority) else {
+            // The leader's log start offset is how this replica gets space back.
+            learn(response)
             return end(.failed(.file(FileError(.noSpace, "append", path: folder.path))))
         }
         var plan = log.planReplicated(response.batches, at: loop.now)

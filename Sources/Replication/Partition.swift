@@ -70,15 +70,20 @@ package final class Partition: Sendable {
     }
 
     /// Creates a replica without a role. `highWatermark` is that of the checkpoint.
+    let spacePriority: SpacePriority
+    /// Failed batches whose delayed records may already be stored (`awaitRetry`).
+    let awaitedRetries = RefusedBatches()
+
     package init(
         id: TopicPartition, topicId: Uuid, log: PartitionLog, folder: FolderHealth, highWatermark: Offset,
-        traffic: TopicTraffic = TopicTraffic(),
+        traffic: TopicTraffic = TopicTraffic(), spacePriority: SpacePriority = .producer,
         onRoll: @escaping @Sendable (PartitionLog) -> Void, onSyncDue: @escaping @Sendable (Partition) -> Void
     ) {
         self.traffic = traffic
         self.onRoll = onRoll
         self.onSyncDue = onSyncDue
         self.id = id
+        self.spacePriority = spacePriority
         self.topicId = topicId
         self.log = log
         location = Mutex(folder)

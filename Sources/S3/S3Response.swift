@@ -77,6 +77,7 @@ extension BucketError {
             case ("PermanentRedirect", _), ("AuthorizationHeaderMalformed", _), ("IllegalLocationConstraintException", _), (_, 301):
                 .wrongRegion
             case ("InvalidObjectState", _): .frozen
+            case (_, 501), ("NotImplemented", _): .notImplemented
             case (_, 507), ("QuotaExceeded", _), ("XMinioAdminBucketQuotaExceeded", _): .full
             case (_, 429), ("SlowDown", _), ("SlowDownWrite", _), ("SlowDownRead", _): .busy
             case (_, 401), (_, 403): .denied

@@ -32,7 +32,7 @@ package final class Origin: Sendable {
     package let listener: String
     /// Whether the listener is for clients or for controllers.
     package let kind: ListenerKinds
-    let isForControllers: Bool
+    package let isForControllers: Bool
     package let principal: Principal
     /// Whether the client has logged in by a delegation token.
     package let hasDelegationToken: Bool
@@ -100,6 +100,7 @@ package final class Call: Caller {
 
     package var version: Int16 { context.version }
     var postDelay: Duration { session.postDelay }
+    package var isDisconnected: Bool { session.isClosed }
     /// Where the client has logged in; nil if its listener has no logins.
     var loginGate: LoginGate? { session.transport as? LoginGate }
     package var loop: any EventLoop { shard.loop }
@@ -220,7 +221,7 @@ package final class Call: Caller {
         completedAt = shard.loop.now
         if onWake != nil { session.unparked(self) }
         onWake = nil
-        shard.connections.release(frameCount)
+        session.connection.memory.release(frameCount)
         return true
     }
 

@@ -10,6 +10,7 @@
 import Authorization
 import Basics
 import Bytes
+import Configuration
 import Environment
 import Groups
 import Listeners
@@ -32,6 +33,8 @@ final class KafkaSession: Session {
     private lazy var origin = Origin(transport, listener: connection.listener.name, kind: kind)
     lazy var software = (transport as? LoginGate)?.software
     private var assembler: FrameAssembler
+    /// Nil once the peer is known to be a broker or a client.
+    private var brokerDetector: BrokerDetector? = BrokerDetector()
     /// When the last bytes were received.
     private var receivedAt: Instant
     private var requests = RequestQueue()
@@ -99,18 +102,29 @@ final class KafkaSession: Session {
     // MARK: Requests
 
     func receiveTarget() -> ReceiveTarget? {
-        shard.connections.hasRoom || assembler.awaitedCount > 0 ? assembler.receiveTarget() : connection.smallReceiveTarget()
+        connection.memory.hasRoom || assembler.awaitedCount > 0 ? assembler.receiveTarget() : connection.smallReceiveTarget()
     }
 
     func received(_ bytes: ByteSlice, isInTarget: Bool) {
         receivedAt = shard.loop.now
         connection.countReceived(bytes.count, at: receivedAt)
+        if brokerDetector != nil { detectBroker(bytes) }
         do {
             try assembler.receive(bytes, isInTarget: isInTarget) { frame in handleFrame(frame) }
         } catch {
             return reject(error)
         }
         if assembler.awaitedCount > 0, connection.expect(assembler.awaitedCount) { adjustReading() }
+    }
+
+    @inline(never)
+    private func detectBroker(_ bytes: ByteSlice) {
+        guard let isBroker = brokerDetector?.isBroker(after: bytes) else { return }
+        brokerDetector = nil
+        guard isBroker, kind == .controller || origin.listener == shard.node.configuration.interBrokerListener,
+            shard.node.access?.client(origin.principal, host: origin.remoteAddress.host, shard.view.image).mayActAsBroker ?? true
+        else { return }
+        connection.markAsFromBroker()
     }
 
     /// Closes a connection whose bytes are no frames of Kafka's protocol.
@@ -137,6 +151,7 @@ final class KafkaSession: Session {
         connection.hold(frame.count)
         guard !requests.hasWaiting, mayBegin, requests.admits(frame, shard.server) else {
             requests.append(frame, arrivedAt: receivedAt)
+            if connection.isFromBroker { interruptFetches() }
             return adjustReading()
         }
         if !repeatHeartbeatResponse(to: frame) {
@@ -167,7 +182,7 @@ final class KafkaSession: Session {
         shard.counters.count(cachedHeartbeat.key)
         shard.counters.bytesIn += frame.count
         trackHeartbeats(cachedHeartbeat.key)
-        shard.connections.release(frame.count)
+        connection.memory.release(frame.count)
         shard.counters.times.finishedAtOnce(.group, at: receivedAt)
         handOver(response.byteCount)
         transport.send(response)
@@ -186,11 +201,11 @@ final class KafkaSession: Session {
         do {
             header = try RequestHeader(from: &reader, lastClientId: clientId)
         } catch {
-            shard.connections.release(frame.count)
+            connection.memory.release(frame.count)
             return close("a malformed request header: \(error)")
         }
         guard let key = header.apiKey else {
-            shard.connections.release(frame.count)
+            connection.memory.release(frame.count)
             return close("unknown API key \(header.requestApiKey)")
         }
         clientId = header.clientId
@@ -340,6 +355,16 @@ final class KafkaSession: Session {
         // Those that waited when the node began to stop have their responses. A later one would hold up the stop.
         guard !isDraining else { return shard.loop.runNext { call.endWait(.nodeStopping) } }
         parkedCalls.append(call)
+        if requests.hasWaiting, connection.isFromBroker { interruptFetches() }
+    }
+
+    /// A follower that has a new partition sends a request behind its parked fetch, so that it can fetch again at once.
+    private func interruptFetches() {
+        shard.loop.runNext { [self] in
+            let fetches = parkedCalls.filter { $0.context.apiKey == .fetch }
+            parkedCalls.removeAll { $0.context.apiKey == .fetch }
+            for call in fetches { call.endWait(.interrupted) }
+        }
     }
 
     func unparked(_ call: Call) { parkedCalls.removeAll { $0 === call } }
@@ -374,7 +399,7 @@ final class KafkaSession: Session {
         (heartbeat, cachedHeartbeat) = (nil, nil)
         for call in responses.compactMap({ $0?.call }) + unsent.map(\.call) { call.recordTimes() }
         (responses, unsent) = ([], [])
-        shard.connections.release(requests.waitingByteCount)
+        connection.memory.release(requests.waitingByteCount)
         requests = RequestQueue()
         endWaits(.disconnected)
         for ending in (endings ?? [:]).sorted(by: { $0.key < $1.key }) { ending.value() }

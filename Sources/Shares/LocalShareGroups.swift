@@ -135,6 +135,21 @@ package final class LocalShareGroups {
             }, then: then)
     }
 
+    /// Makes the leader of a queue notice that its group was reset, by asking for an explanation. AMQP consumers stay subscribed during a
+    /// reset, so no new member triggers that check. If this request fails, the leader notices at its next write.
+    package func announceReset(of groupId: String, then: @escaping () -> Void) {
+        guard context.view.topic(groupId)?.configuration.queue.isQueue == true,
+            let leader = context.peers.leader(of: TopicPartition(groupId, 0)),
+            context.view.image.brokers[leader]?.supports(.queueRecovery) == true
+        else { return then() }
+        guard leader != context.node.nodeId else { return explain(groupId) { _ in then() } }
+        var resource = DescribeConfigsRequest.DescribeConfigsResource()
+        resource.resourceType = DescribeConfigsRequest.shareRecordsType
+        resource.resourceName = groupId
+        let request = DescribeConfigsRequest { $0.resources = [resource] }
+        context.peers.ask(leader, request, .forwarding, timeout: .seconds(2)) { _ in then() }
+    }
+
     /// Hands the other protocol of queues what another broker has sent. `then` gets the receipt.
     package func receive(mail: ByteSlice, then: @escaping (ByteSlice) -> Void) {
         visit("queue.", { owner, finish in finish(owner.otherProtocol?.receive(mail: mail) ?? .empty) }, then: then)

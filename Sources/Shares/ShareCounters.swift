@@ -29,6 +29,9 @@ extension LocalShareGroups {
             samples: samples, counters: counters, sessionCount: groups.values.reduce(0) { $0 + $1.sessions.count })
         for (group, topic, count) in losses.failures(at: context.loop.now) { shares.failures[[group, topic], default: 0] += count }
         shares.amqp = otherProtocol?.sample
+        shares.stalls = groups.values.flatMap(\.partitions.values).compactMap { partition in
+            partition.waitingSince.flatMap { QueueStall(partition.replica.id.topic, .state, for: context.loop.now - $0) }
+        }
         return shares
     }
 }

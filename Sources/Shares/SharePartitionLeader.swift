@@ -4,6 +4,7 @@
 // Owner: the loop of the group.
 
 import Basics
+import Bytes
 import Channel
 import ClusterImage
 import Configuration
@@ -39,6 +40,14 @@ final class SharePartitionLeader {
     /// The window is compared with the stored state. Members get no records meanwhile, but may acknowledge those that they have.
     private(set) var isVerifying = false
     var window: SharePartition
+    /// Each write stores the latest checkpoint.
+    private(set) var checkpoint = ShareCheckpoint()
+    private var encodedCheckpoint = ByteSlice.empty
+    /// While the state loads: the offset from which it was found invalid, and whether the coordinator has accepted its truncation.
+    private var truncationEnd = Int64.max
+    private var hasTruncated = false
+    /// When the oldest read or write of the state began that has not succeeded yet.
+    private(set) var waitingSince: Instant?
     /// Completions of the acknowledgements that the next write stores.
     private var waiting: [(ShareResult) -> Void] = []
     /// Completions of the acknowledgements in the write in flight; empty unless `window.isWriting`.
@@ -92,6 +101,7 @@ final class SharePartitionLeader {
     /// Reads the state. From then on its coordinator rejects writes of earlier leaders.
     func load() {
         state = .loading
+        waitingSince = waitingSince ?? loop.now
         states.read(stateKey, leaderEpoch: leaderEpoch.rawValue) { [self] result in
             guard !isClosed else { return }
             switch result {
@@ -122,6 +132,7 @@ final class SharePartitionLeader {
 
     private func fail(_ code: ErrorCode) {
         state = .failed(code)
+        waitingSince = nil
         cursor?.onChange()
         group.localGroups.kept.finishLoading(stateKey)
         guard wasAsked, !group.sessions.isEmpty else { return group.remove(self) }
@@ -136,16 +147,63 @@ final class SharePartitionLeader {
     }
 
     private func begin(with stored: ShareState) {
+        let epochs = replica.log.epochs
+        let offsets = replica.log.startOffset..<replica.log.endOffset
+        // After a change of role, the log may already have been truncated for another leader.
+        guard replica.leaderEpoch == leaderEpoch else { return fail(.notLeaderOrFollower) }
+        checkpoint = ShareCheckpoint(stored.checkpoint) ?? ShareCheckpoint()
+        let hasEpochs = !checkpoint.epochs.isEmpty
+        let validEnd = min(truncationEnd, checkpoint.validEnd(in: epochs, offsets: offsets).rawValue)
+        changeCheckpoint {
+            $0.recordEpochs(of: epochs)
+            $0.deliveries?.truncate(to: validEnd)
+            if stored.startOffset == nil { $0.deliveries = DeliveryBounds(end: 0) }
+        }
         guard let start = stored.startOffset else {
             return duties == nil && !wasAsked ? fail(.invalidRequest) : findStart(stored.stateEpoch)
         }
-        activate(SharePartition(stored, startOffset: start, group.settings.window, moment))
+        guard stored.endOffset <= validEnd else { return truncate(stored, to: validEnd) }
+        var window = SharePartition(stored, startOffset: start, group.settings.window, moment)
+        // An offset that was reset, or stored by an older release, is protected only once the epochs are stored with it.
+        if !hasEpochs, stored.endOffset > 0 { window.requestWrite() }
+        activate(window)
+    }
+
+    /// Discards the state of records that the log has lost. Nothing is delivered or deleted until the coordinator has stored that.
+    private func truncate(_ stored: ShareState, to end: Int64) {
+        let start = min(stored.startOffset ?? end, end)
+        // Apache Kafka and older releases ignore a truncation. A reset also discards valid acknowledgements, but skips nothing.
+        guard !hasTruncated else {
+            return states.initialize(stateKey, stateEpoch: stored.stateEpoch &+ 1, startOffset: start) { [self] _ in loadLater() }
+        }
+        // The log may grow until the state is read again.
+        truncationEnd = end
+        states.write(
+            stateKey, ShareWrite(startOffset: start, completeCount: 0, batches: []), stateEpoch: stored.stateEpoch,
+            leaderEpoch: leaderEpoch.rawValue, checkpoint: encodedCheckpoint, truncatingAt: end
+        ) { [self] code in
+            guard !isClosed else { return }
+            guard code == .none else { return loadLater() }
+            hasTruncated = true
+            context.logger.warning(
+                "share",
+                "a share group was ahead of its log, which has probably lost records; new records at these offsets are delivered",
+                [("group", group.id), ("partition", "\(replica.id)"), ("offsets", "\(end)-\(stored.endOffset - 1)")], isEvery: true)
+            load()
+        }
+    }
+
+    func changeCheckpoint(_ change: (inout ShareCheckpoint) -> Void) {
+        change(&checkpoint)
+        checkpoint.revision &+= 1
+        encodedCheckpoint = checkpoint.encoded
     }
 
     private func activate(_ window: SharePartition) {
         self.window = window
         self.window.forgetExpiries()
         state = .active
+        waitingSince = nil
         group.localGroups.kept.finishLoading(stateKey)
         update()
         group.serveParked()
@@ -261,6 +319,7 @@ final class SharePartitionLeader {
             readExpiries()
         }
         if !isWaitingToRetry, let write = window.beginWrite(moment) { send(write) }
+        if !isWaitingToRetry, !window.isWriting { waitingSince = nil }
         arm()
         deadLetters.begin()
         cursor?.onChange()
@@ -270,7 +329,10 @@ final class SharePartitionLeader {
         precondition(inFlight.isEmpty, "one write of a window is in flight at a time")
         (inFlight, waiting) = (waiting, [])
         lastWrite = loop.now
-        states.write(stateKey, write, stateEpoch: window.stateEpoch, leaderEpoch: leaderEpoch.rawValue) { [self] code in
+        waitingSince = waitingSince ?? lastWrite
+        states.write(
+            stateKey, write, stateEpoch: window.stateEpoch, leaderEpoch: leaderEpoch.rawValue, checkpoint: encodedCheckpoint
+        ) { [self] code in
             finishWrite(code)
         }
     }
@@ -286,6 +348,7 @@ final class SharePartitionLeader {
             for completion in finished { completion(result) }
             return group.serveParked()
         }
+        if code == .none { waitingSince = nil }
         let wasConfirmed = isConfirmed
         let returned = window.finishWrite(isStored: code == .none, moment)
         for completion in finished { completion(result) }

@@ -33,7 +33,7 @@ final class BucketLink {
     let store: any Bucket
     let prefix: String
     private var troubles: [Operation: Trouble] = [:]
-    private let delays: ClosedRange<Duration>
+    let delays: ClosedRange<Duration>
     /// By topic; what belongs to none has an empty name.
     var traffic: [String: BucketSample.Traffic] = [:]
     /// How many requests of one kind may be in flight. It is halved when the store is busy.
@@ -50,6 +50,8 @@ final class BucketLink {
     }
 
     private var now: Instant { context.loop.now }
+
+    func isFailing(_ operation: Operation) -> Bool { troubles[operation] != nil }
 
     func isReady(_ operation: Operation) -> Bool { troubles[operation].map { $0.retryAt <= now } ?? true }
 

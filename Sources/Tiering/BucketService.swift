@@ -6,6 +6,7 @@
 //     Deletions    objects below the log start offset
 //     Downloads    pieces for readers, and their cache
 //     Ownership    whether the objects are this cluster's
+//     Writers      which objects belong to this cluster's history
 //     Catalog      topics, settings and offsets for a restore, and the purge of deleted topics
 //
 // Nothing here waits for the bucket or the disk. Owner: the first loop of a broker.
@@ -33,6 +34,7 @@ package final class BucketService {
     private(set) lazy var ownership = Ownership(self)
     private(set) lazy var listings = Listings(self)
     private(set) lazy var downloads = Downloads(self)
+    private(set) lazy var writers = Writers(self)
     private lazy var uploads = Uploads(self)
     private lazy var localCopies = LocalCopies(self)
     private lazy var deletions = Deletions(self)
@@ -73,7 +75,7 @@ package final class BucketService {
             }
         }
         hasView = true
-        guard isTicking || context.node.configuration.hasBucket || !topics.isEmpty else { return }
+        guard isTicking || context.node.configuration.hasBucket || !tieredTopics.isEmpty else { return }
         catalog.updateView()
         if !exchange(&isTicking, with: true) { tick() }
     }
@@ -98,7 +100,7 @@ package final class BucketService {
         let remote = RemoteLog(
             key, ObjectFolder(role.id, key.partition), truncationCount: role.truncationCount, context.node.environment.clock,
             order: downloads.receiver)
-        let made = TieredReplica(replica, role, remote, configuration)
+        let made = TieredReplica(replica, role, remote, configuration, at: now)
         topics[key.topicId, default: [:]][key.partition] = made
         replica.log.remote = remote
         // They order anew what they wait for.
@@ -111,6 +113,7 @@ package final class BucketService {
         _ = context.loop.schedule(at: now + BucketService.tickInterval * (topics.isEmpty ? 5 : 1)) { [weak self] in self?.tick() }
         guard context.node.brokerEpoch >= 0, !context.node.isStopping else { return }
         ownership.check()
+        writers.check()
         catalog.check()
         if unvisited.isEmpty {
             unvisited = topics.keys.sorted().flatMap { id in (topics[id] ?? [:]).keys.sorted().map { TopicIdPartition(id, $0) } }
@@ -135,6 +138,13 @@ package final class BucketService {
         localCopies.visit(entry)
     }
 
+    /// The bucket has lost its contents, so nothing that this broker remembers about it is true.
+    func forgetContents() {
+        writers.reset()
+        catalog.reset()
+        for entry in topics.values.lazy.flatMap(\.values) { entry.listExpiry = now }
+    }
+
     package func close() {
         bucket.isClosed = true
         downloads.close()
@@ -145,11 +155,15 @@ package final class BucketService {
         guard isTicking else { return nil }
         bucket.traffic = bucket.traffic.filter { $0.key.isEmpty || context.view.topic($0.key) != nil }
         var sample = BucketSample()
-        (sample.traffic, sample.problems) = (bucket.traffic, bucket.problems + [ownership.problem].compactMap(\.self))
+        (sample.traffic, sample.problems) = (
+            bucket.traffic, bucket.problems + [ownership.problem, uploads.problem].compactMap(\.self)
+        )
         (sample.cacheBytes, sample.waitingReads, sample.unknownTopics) = (
             downloads.cache.byteCount, downloads.waitingCount, catalog.unknownCount
         )
         for entry in topics.values.lazy.flatMap(\.values) where entry.role.leads {
+            let start = entry.log.startOffset
+            entry.sizes.foreignWriters = ownership.isReadOnly ? 0 : entry.foreignEnds.count { $1 > start && !writers.isTrusted($0) }
             sample.sizes[entry.topic, default: BucketSample.Sizes()].add(entry.sizes)
         }
         return sample
@@ -161,6 +175,8 @@ extension BucketSample.Sizes {
         (bytes, objects, missing) = (bytes + other.bytes, objects + other.objects, missing + other.missing)
         (pendingBytes, pendingSegments) = (pendingBytes + other.pendingBytes, pendingSegments + other.pendingSegments)
         (deletedBytes, deletedObjects) = (deletedBytes + other.deletedBytes, deletedObjects + other.deletedObjects)
+        unreadable += other.unreadable
+        foreignWriters = max(foreignWriters, other.foreignWriters)
         lateness = max(lateness, other.lateness)
     }
 }

@@ -15,6 +15,7 @@ import Environment
 import Log
 import Metadata
 import Operations
+import Peers
 import Replicas
 
 final class Catalog {
@@ -28,6 +29,8 @@ final class Catalog {
     private var written: [String: UInt64] = [:]
     /// When topics were deleted, as their objects say; nil for one that has no such mark.
     private var deletionTimes: [Uuid: Timestamp?] = [:]
+    /// The time in the name of the latest cluster description that this process has written or seen.
+    private var latestDescription = Timestamp.none
     private var lastRound = Instant(nanoseconds: .min)
     private(set) var unknownCount = 0
 
@@ -43,12 +46,16 @@ final class Catalog {
         describing.next = min(describing.next, lastRound + min(interval, .seconds(5)))
     }
 
+    func reset() {
+        written = [:]
+        describing.next = service.now
+        saving.next = service.now
+    }
+
     func check() {
         guard service.ownership.state == .own, bucket.isReady(.write) || bucket.isReady(.delete) else { return }
         if !service.tieredTopics.isEmpty, bucket.isReady(.write), saving.take(at: service.now) {
-            service.savedOffsets { [self] texts in
-                write(texts) { [self] in saving.end(next: service.now + ($0 ? interval : .seconds(1))) }
-            }
+            saveOffsets { [self] in saving.end(next: service.now + ($0 ? interval : .seconds(1))) }
         }
         guard service.ownership.isKeeper else {
             // Another broker writes them meanwhile.
@@ -64,6 +71,27 @@ final class Catalog {
         }
     }
 
+    /// A coordinator without offsets needs an object only to replace an earlier one.
+    private func saveOffsets(then: @escaping (Bool) -> Void) {
+        bucket.list("offsets/", read: { name, _ in "offsets/" + name }) { [self] listed in
+            guard let existing = listed.map(Set.init) else { return then(false) }
+            service.savedOffsets { [self] texts in
+                written = written.filter { !$0.key.hasPrefix("offsets/") || existing.contains($0.key) && texts[$0.key] != nil }
+                write(texts.filter { $0.value != "[]" || existing.contains($0.key) }) { [self] isWritten in
+                    guard isWritten, service.ownership.isKeeper else { return then(isWritten) }
+                    bucket.send(all: existing.filter(hasNoCoordinator).sorted().map(BucketRequest.delete)[...], then: then)
+                }
+            }
+        }
+    }
+
+    /// A restored cluster may have fewer coordinator partitions than the lost one, whose offsets would stay for ever.
+    private func hasNoCoordinator(_ name: String) -> Bool {
+        let topic = name.hasPrefix("offsets/groups-") ? CoordinatorTopic.groups : .shares
+        guard let index = name.split(separator: "-").last.flatMap({ Int($0) }) else { return false }
+        return index >= image.topic(named: topic.name)?.partitions.count ?? .max
+    }
+
     /// Writes the texts that differ from the last ones of their names.
     private func write(_ texts: [String: String], then: @escaping (Bool) -> Void) {
         let known = written
@@ -74,7 +102,11 @@ final class Catalog {
             func next(_ index: Int) {
                 guard index < changed.count else { return then(true) }
                 let (name, body, digest) = changed[index]
-                let key = name == "cluster" ? ObjectFolder.cluster(at: service.context.node.wallClock) : name
+                if name == "cluster" {
+                    latestDescription = max(
+                        service.context.node.wallClock, Timestamp(milliseconds: latestDescription.milliseconds + 1))
+                }
+                let key = name == "cluster" ? ObjectFolder.cluster(at: latestDescription) : name
                 bucket.send(.put(key, body)) { [self] isWritten in
                     written[name] = isWritten ? digest : nil
                     if isWritten { next(index + 1) } else { then(false) }
@@ -86,13 +118,22 @@ final class Catalog {
 
     private func describe(then: @escaping (Bool) -> Void) {
         guard bucket.isReady(.write) else { return then(false) }
-        let (image, before) = (image, written["cluster"])
-        service.context.runOnPool({ ClusterDescription(image).texts }) { [self] texts in
-            written = written.filter { texts[$0.key] != nil || !$0.key.hasPrefix("topics/") }
-            write(texts) { [self] isWritten in
-                guard isWritten, written["cluster"] != before else { return then(isWritten) }
-                bucket.list("cluster/", read: { name, _ in BucketRequest.delete("cluster/" + name) }) { [self] all in
-                    bucket.send(all: (all ?? []).dropLast(Catalog.clustersKept), then: then)
+        bucket.list("cluster/", read: { name, _ in Int64(name).flatMap { $0 < 1 << 60 ? Timestamp(milliseconds: $0) : nil } }) {
+            [self] times in
+            guard let times else { return then(false) }
+            // Another broker or a copy of the cluster has written since, or the description is lost.
+            if times.last != latestDescription { written["cluster"] = nil }
+            if let last = times.last, last > latestDescription {
+                written = [:]
+                latestDescription = last
+            }
+            service.context.runOnPool({ [description = ClusterDescription(service)] in description.texts }) {
+                [self] texts in
+                written = written.filter { texts[$0.key] != nil || !$0.key.hasPrefix("topics/") }
+                write(texts) { [self] isWritten in
+                    guard isWritten else { return then(false) }
+                    let outdated = times.dropLast(Catalog.clustersKept - (times.last == latestDescription ? 0 : 1))
+                    bucket.send(all: outdated.map { BucketRequest.delete(ObjectFolder.cluster(at: $0)) }[...], then: then)
                 }
             }
         }
@@ -109,6 +150,8 @@ final class Catalog {
         guard bucket.isReady(.list), bucket.isReady(.delete) else { return then(false) }
         bucket.list("topics/", read: { name, _ in Uuid(String(name)) }) { [self] listed in
             guard let listed else { return then(false) }
+            let names = Set(listed.map { "topics/\($0)" })
+            written = written.filter { !$0.key.hasPrefix("topics/") || names.contains($0.key) }
             let (image, prefix) = (image, TieringConfiguration.removalPrefix)
             let used = service.tieredTopics.compactMap { id in
                 image.topics[id].flatMap { TieringConfiguration.id(image.configuration(.topic, $0.name), id) }
@@ -135,7 +178,7 @@ final class Catalog {
 
     /// Takes the next step for objects that no topic has.
     private func step(_ id: Uuid, then: @escaping (Bool) -> Void) {
-        guard removal(of: id) != .purging else { return purge(id, then: then) }
+        guard removal(of: id) != .purging else { return service.ownership.isConfirmed ? purge(id, then: then) : then(true) }
         guard let known = deletionTimes[id], known != nil || removal(of: id) == nil else { return mark(id, then: then) }
         let delay = service.duration("martlet.remote.purge.delay.ms").wholeMilliseconds
         guard let time = known, service.local.maintenance.time().milliseconds - delay >= time.milliseconds else {

@@ -6,12 +6,21 @@ import Basics
 import Bytes
 import ClusterImage
 import Configuration
+import Metadata
+import Operations
+import Replicas
 import WireProtocol
 
 struct ClusterDescription {
     private let image: ClusterImage
+    private let node: NodeConfiguration
+    private let isConfirmed: Bool
 
-    init(_ image: ClusterImage) { self.image = image }
+    init(_ service: BucketService) {
+        image = service.context.view.image
+        node = service.context.node.configuration
+        isConfirmed = service.ownership.isConfirmed
+    }
 
     /// That of each topic with objects, by the name of its object, and that of the cluster, as `cluster`.
     var texts: [String: String] {
@@ -27,13 +36,38 @@ struct ClusterDescription {
         return texts
     }
 
-    private func describe(_ topic: TopicImage) -> Json {
+    func describe(_ topic: TopicImage) -> Json {
         let first = topic.partitions[0]
         return .object([
             ("name", .string(topic.name)), ("partitions", .int(topic.partitions.count)),
             ("replicas", .int((first?.replicas.count ?? 1) - (first?.adding.count ?? 0))),
-            ("settings", settings(.topic, topic.name)),
+            ("settings", settings(.topic, topic.name)), ("inherited", inheritedSettings(of: topic)),
         ])
+    }
+
+    /// The broker defaults that decide whether records are kept. The nodes of a restored cluster may have others.
+    private func inheritedSettings(of topic: TopicImage) -> Json {
+        let own = image.configuration(.topic, topic.name)
+        guard TieringConfiguration.isEnabled(own) else { return .object([]) }
+        let layers = TopicLayers(
+            topic: own, brokerDynamic: image.configuration(.broker, String(node.nodeId)),
+            clusterDynamic: image.configuration(.broker, ""), node: node)
+        let keys = ["local.retention.bytes", "local.retention.ms", "retention.bytes", "retention.ms"]
+        return .object(keys.filter { own[$0] == nil }.map { ($0, .optional(layers[$0])) })
+    }
+
+    /// Tells a restore which topics and writers in the bucket are this cluster's, and not those of a copy.
+    private var identity: [(String, Json)] {
+        let settings = image.configuration(.broker, "")
+        let prefix = TieringConfiguration.removalPrefix
+        let deleted = settings.keys.filter { $0.hasPrefix(prefix) }.map { String($0.dropFirst(prefix.count)) }
+        let tiered = image.topics.values.compactMap {
+            TieringConfiguration.id(image.configuration(.topic, $0.name), $0.id)?.description
+        }
+        let lists = [
+            ("tiered", tiered), ("deleted", deleted), ("writers", isConfirmed ? TieringConfiguration.writers(in: settings) : []),
+        ]
+        return lists.map { name, ids in (name, .array(ids.sorted().map { .string($0) })) }
     }
 
     private func settings(_ kind: ConfigurationResource.Kind, _ name: String) -> Json {
@@ -62,12 +96,13 @@ struct ClusterDescription {
                 ("values", .object(values.map { ($0.key, .string("\($0.value)")) })),
             ])
         }
-        return .object([
-            ("topics", .array(topics)), ("settings", settings(.broker, "")),
-            ("groups", .object(groups.map { ($0, settings(.group, $0)) })),
-            ("acls", .array(rules)), ("quotas", .array(quotas)),
-            ("users", .array(Set(image.scramCredentials.map(\.name)).sorted().map { .string($0) })),
-            ("hasAmqp", .bool(!image.definitionShards.isEmpty)), ("nextProducerId", .int(image.nextProducerId)),
-        ])
+        return .object(
+            [
+                ("topics", .array(topics)), ("settings", settings(.broker, "")),
+                ("groups", .object(groups.map { ($0, settings(.group, $0)) })),
+                ("acls", .array(rules)), ("quotas", .array(quotas)),
+                ("users", .array(Set(image.scramCredentials.map(\.name)).sorted().map { .string($0) })),
+                ("hasAmqp", .bool(!image.definitionShards.isEmpty)), ("nextProducerId", .int(image.nextProducerId)),
+            ] + identity)
     }
 }

@@ -1,7 +1,7 @@
 // Deletes the objects below the log start offset, once all in-sync replicas have that offset: else the next leader could lack records that it
 // believes to have.
 //
-// Order: a mark of the log start offset, if no object begins there, so that a restore brings no deleted records back; the batches; the facts,
+// Order: a mark of the log start offset, by which a restore tells deleted records from lost ones; the batches; the facts,
 // with those that uploads have left behind.
 //
 // Owner: the loop of the `BucketService`.
@@ -28,42 +28,65 @@ final class Deletions {
     private var bucket: BucketLink { service.bucket }
 
     func visit(_ entry: TieredReplica) {
-        let (list, missing) = entry.remote.state.withLock { ($0.list, $0.missing) }
+        let (list, missing, unreadable) = entry.remote.state.withLock { ($0.list, $0.missing, $0.unreadable) }
         guard let list else { return }
         let start = entry.log.startOffset
         let deleted = list.objects(below: start)
         (entry.sizes.objects, entry.sizes.deletedObjects) = (list.count, deleted.count)
         entry.sizes.deletedBytes = deleted.reduce(0) { $0 + $1.size }
-        entry.sizes.missing = missing.reduce(0) { $0 + Int(max(0, $1.upperBound - max($1.lowerBound, start))) }
-        guard !deleted.isEmpty || needsMark(start, list, entry) && entry.nextStartMark <= service.now else { return }
+        func count(_ ranges: [Range<Offset>]) -> Int {
+            ranges.reduce(0) { $0 + Int(max(0, $1.upperBound - max($1.lowerBound, start))) }
+        }
+        entry.sizes.missing = count(missing)
+        entry.sizes.unreadable = count(unreadable)
+        guard !mayBeInferred(start, list, entry) else { return }
+        let hasWork = !deleted.isEmpty && service.ownership.isConfirmed
+        if needsMark(start, entry) {
+            guard hasWork || entry.nextStartMark <= service.now, service.writers.isReady(for: entry) || bucket.isFailing(.write)
+            else { return }
+        } else if !hasWork {
+            return
+        }
         if entry.deleting.take(at: service.now) { due.append(entry) }
     }
 
-    private func needsMark(_ start: Offset, _ list: ObjectList, _ entry: TieredReplica) -> Bool {
+    /// A log that was restored from the objects of an older release starts at the first one that was listed. Earlier ones that show up
+    /// later stay, until retention or an operator moves the start.
+    private func mayBeInferred(_ start: Offset, _ list: ObjectList, _ entry: TieredReplica) -> Bool {
+        guard start == entry.initialStart, start > entry.startMarks.last?.offset ?? .zero,
+            let first = list.object(holding: start)?.name
+        else { return false }
+        return first.writer == nil && first.base == start
+    }
+
+    private func needsMark(_ start: Offset, _ entry: TieredReplica) -> Bool {
         let mark = entry.startMarks.last ?? StartMark(.zero, epoch: .none)
         // A mark of a history that was replaced is replaced, too.
         guard start >= mark.offset else { return mark.offset(in: entry.log.epochs) < mark.offset }
-        return start > mark.offset && list.object(holding: start)?.name.base != start
+        return start > mark.offset
     }
 
     func begin() {
-        while runningCount < Deletions.runningMax, bucket.isReady(.delete), service.ownership.state == .own, let entry = due.next()
+        while runningCount < Deletions.runningMax, bucket.isReady(.delete), due.count > 0, service.ownership.isFreshlyOwn(),
+            let entry = due.next()
         {
             guard entry.isCurrent, let list = entry.remote.list, let leader = entry.replica.leader else { continue }
             let start = leader.confirmedStart(localStart: entry.log.startOffset)
             runningCount += 1
-            mark(start, list, entry) { [self] in
+            mark(start, entry) { [self] in
+                guard service.ownership.isConfirmed else { return finish(entry) }
                 delete(Array(list.objects(below: start).prefix(Deletions.objectsAtOnce)), entry)
             }
         }
     }
 
     /// Deletions go on without the mark: they may be what a full store needs.
-    private func mark(_ start: Offset, _ list: ObjectList, _ entry: TieredReplica, then: @escaping () -> Void) {
-        guard needsMark(start, list, entry), bucket.isReady(.write), let epoch = entry.role.epoch,
+    private func mark(_ start: Offset, _ entry: TieredReplica, then: @escaping () -> Void) {
+        guard needsMark(start, entry), bucket.isReady(.write), service.writers.isReady(for: entry), let epoch = entry.role.epoch,
             epoch >= entry.startMarks.last?.epoch ?? epoch
         else { return then() }
-        let mark = StartMark(start, epoch: epoch)
+        var mark = StartMark(start, epoch: epoch)
+        mark.writer = service.writers.id
         entry.nextStartMark = service.now + service.interval(part: 60, atMost: .seconds(60))
         bucket.send(.put(entry.remote.folder.start(mark), .empty), for: entry.topic) { isWritten in
             if isWritten { entry.startMarks.append(mark) }
@@ -80,7 +103,9 @@ final class Deletions {
             entry.startMarks.removeAll(where: marks.contains)
             guard let end = names.map(\.end).max() else { return finish(entry) }
             bucket.list(folder.facts, for: entry.topic, countMax: 1, read: { name, _ in ObjectName(name) }) { [self] facts in
-                let requests = (facts ?? []).filter { $0.end <= end }.map { BucketRequest.delete(folder.facts($0)) }
+                let requests = (facts ?? []).filter { $0.end <= end && service.writers.filter($0.writer) }.map {
+                    BucketRequest.delete(folder.facts($0))
+                }
                 bucket.send(all: requests[...], for: entry.topic) { [self] isDone in
                     if isDone, facts != nil { entry.remote.state.withLock { $0.list?.remove(Set(names)) } }
                     finish(entry)

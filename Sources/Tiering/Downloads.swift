@@ -189,6 +189,12 @@ final class Downloads {
         let (part, range) = (
             Part(owner: ObjectIdentifier(order.entry), name: object.name, index: index), facts.range(of: index, in: object)
         )
+        guard range.upperBound <= object.size else {
+            if !join(order, part) {
+                service.context.loop.runNext { self.failDamaged(part, object, order.entry, "it is shorter than its facts say") }
+            }
+            return true
+        }
         let folder = running[part] == nil ? cache.reserve(range.count) : ""
         guard let folder else { return false }
         readAhead(
@@ -240,7 +246,8 @@ final class Downloads {
     private func fail(_ part: Part, _ entry: TieredReplica, _ error: BucketError) {
         for order in running.removeValue(forKey: part) ?? [] { finish(order) }
         if [.notFound, .frozen, .localFailure].contains(error.kind) { entry.nextRead = service.now + .seconds(1) }
-        if error.kind == .notFound { service.listings.request(entry) }
+        // A response of the wrong length may mean that the object was cut after the last listing.
+        if error.kind == .notFound || error.kind == .other { service.listings.request(entry) }
         begin()
     }
 

@@ -4,9 +4,12 @@
 // A follower deletes only what its leader has in the bucket, and only when it has the leader's log start offset. Otherwise it could lead next
 // with a log that begins with a hole. So it asks for the last uploaded offset first, and then for the start.
 //
+// The leader's list can be a day old. So each replica lists the objects again right before it deletes what may be the last copy.
+//
 // Owner: the loop of the `BucketService`.
 
 import Basics
+import Environment
 import Log
 import Monitoring
 import Operations
@@ -16,6 +19,9 @@ import Replication
 
 final class LocalCopies {
     private static let askInterval = Duration.seconds(1)
+    private static let checksAtOnce = 16
+
+    private typealias Expired = (entry: TieredReplica, records: UploadedRecords)
 
     private unowned let service: BucketService
     private var due: [TieredReplica] = []
@@ -71,18 +77,83 @@ final class LocalCopies {
                 $0.replica, below: $0.uploadedEnd, truncationCount: $0.role.truncationCount, id: $0.role.id, $0.configuration)
         }
         let lists = entries.map { (replica: $0.replica, list: $0.role.leads ? $0.remote.list : nil) }
-        let (local, loop) = (service.local, service.context.loop)
+        let local = service.local
         isTrimming = true
         service.context.runOnPool {
             let now = local.maintenance.time()
             let sizes = lists.map { replica, list in list.map { LocalCopies.applyRetention(to: $0, of: replica, now: now, local) } }
-            local.removeLocalCopies(of: uploaded, appendingOn: loop)
-            return sizes
-        } then: { [self] sizes in
-            isTrimming = false
-            for (entry, size) in zip(entries, sizes) {
-                entry.trimming.isTaken = false
-                entry.sizes.bytes = size ?? entry.sizes.bytes
+            return (sizes: sizes, ends: uploaded.map(local.expiredLocalEnd))
+        } then: { [self] result in
+            var expired: [Expired] = []
+            for (index, entry) in entries.enumerated() {
+                entry.sizes.bytes = result.sizes[index] ?? entry.sizes.bytes
+                guard let end = result.ends[index] else { continue }
+                var records = uploaded[index]
+                records.end = end
+                expired.append((entry, records))
+            }
+            verify(expired[...], verified: []) { [self] verified in
+                let loop = service.context.loop
+                service.context.runOnPool({ local.removeLocalCopies(of: verified, appendingOn: loop) }) { [self] in
+                    isTrimming = false
+                    for entry in entries { entry.trimming.isTaken = false }
+                }
+            }
+        }
+    }
+
+    /// `then` gets the part of the expired records that the bucket lists now.
+    private func verify(_ expired: ArraySlice<Expired>, verified: [UploadedRecords], then: @escaping ([UploadedRecords]) -> Void) {
+        guard !expired.isEmpty, service.bucket.isReady(.list) else {
+            for (entry, _) in expired { entry.trimming.next = service.now + LocalCopies.askInterval }
+            return then(verified)
+        }
+        let batch = expired.prefix(LocalCopies.checksAtOnce)
+        var verified = verified
+        var remaining = batch.count
+        for (entry, records) in batch {
+            findListedEnd(of: entry, expecting: records.end) { [self] end in
+                var listed = records
+                listed.end = min(end, records.end)
+                verified.append(listed)
+                if end < records.end { entry.trimming.next = min(entry.trimming.next, service.now + .seconds(10)) }
+                remaining -= 1
+                if remaining == 0 { verify(expired.dropFirst(batch.count), verified: verified, then: then) }
+            }
+        }
+    }
+
+    /// `then` gets the first local offset for which the bucket lacks the batches or their facts.
+    private func findListedEnd(of entry: TieredReplica, expecting expected: Offset, then: @escaping (Offset) -> Void) {
+        let start = entry.log.localStartOffset
+        guard start < expected else { return then(expected) }
+        let known = entry.role.leads ? entry.remote.list : nil
+        let position = ObjectName.listPosition(known?.object(holding: start)?.name.base ?? entry.verifiedBase)
+        let isTrusted = service.writers.filter
+        func list(_ folder: String, _ next: @escaping ([ObjectList.Object]) -> Void) {
+            service.bucket.list(folder, for: entry.topic, after: folder + position) { name, size in
+                ObjectName(name).flatMap {
+                    size > 0 && $0.end > start && isTrusted($0.writer) ? ObjectList.Object($0, size: size) : nil
+                }
+            } then: { objects in
+                if let objects { next(objects) } else { then(.none) }
+            }
+        }
+        list(entry.remote.folder.logs) { [self] objects in
+            list(entry.remote.folder.facts) { [self] facts in
+                let described = Set(facts.map(\.name))
+                entry.incomplete.subtract(described)
+                let complete = ObjectList(objects.filter { described.contains($0.name) })
+                let end = complete.end(from: start)
+                entry.verifiedBase = complete.object(holding: start)?.name.base ?? .zero
+                if end < expected, entry.role.leads {
+                    entry.incomplete = Set(objects.map(\.name).filter { $0.base >= start }).subtracting(described)
+                    entry.listExpiry = service.now
+                    service.context.logger.warning(
+                        "bucket", "uploaded records are missing from the bucket; they stay on disk and are uploaded again",
+                        entry.fields + [("offset", "\(end)")], atMostEvery: .seconds(30))
+                }
+                then(end)
             }
         }
     }
@@ -96,8 +167,8 @@ final class LocalCopies {
         var retention = Retention(
             log.configuration, now: now, highWatermark: replica.highWatermark, startOffset: view.startOffset,
             size: bytes + onlyLocal)
-        // Records before a hole may be on the disk and younger, or in an object that the list lacks.
-        let end = list.end(from: view.startOffset)
+        // Records before a hole may be on the disk and younger. A hole that is reported as lost must not stop retention.
+        let end = min(log.remote?.uploadedEnd(from: view.startOffset) ?? .none, list.end(from: view.localStartOffset))
         let released = objects.prefix { $0.end <= end && retention.releases($0) }
         if let last = released.last { local.advanceStart(of: replica, to: last.end) }
         return bytes - released.reduce(0) { $0 + $1.size }

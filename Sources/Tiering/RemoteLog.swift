@@ -37,6 +37,10 @@ final class RemoteLog: RemoteRecords {
         var list: ObjectList?
         /// Offsets that no object has, by two lists.
         var missing: [Range<Offset>] = []
+        /// Offsets that are not uploaded, because this replica's copy is damaged. Ascending.
+        var unreadable: [Range<Offset>] = []
+        /// The records below `end` are uploaded without waiting for their age.
+        var flush: (end: Offset, requestedAt: Instant)?
         var facts: [ObjectName: ObjectFacts] = [:]
         var pieces: [CachedPiece] = []
         /// What is ordered, and when a reader has asked for it last.
@@ -47,6 +51,8 @@ final class RemoteLog: RemoteRecords {
     typealias Order = @Sendable (RemoteLog, Want, _ ahead: Int, _ isGuess: Bool) -> Void
 
     private static let wantedMax = 64
+    /// Keeps clients from forcing many small objects.
+    private static let flushInterval = Duration.seconds(30)
 
     let key: TopicIdPartition
     let folder: ObjectFolder
@@ -126,7 +132,19 @@ final class RemoteLog: RemoteRecords {
     func maxTimestamp(in range: Range<Offset>) throws(StorageError) -> Timestamp? {
         let (objects, end) = objects(in: range)
         try requireEnd(end, of: range)
-        return objects.lazy.map(\.name.time).max()
+        var greatest: Timestamp?
+        for object in objects {
+            var time = object.name.time
+            if object.name.base < range.lowerBound || object.usableEnd < object.name.end {
+                guard let facts = state.withLock({ $0.facts[object.name] }) else {
+                    throw ask(for: Want(kind: .facts, offset: object.name.base))
+                }
+                let pieces = facts.pieces[facts.piece(holding: range.lowerBound)...].prefix { $0.base < object.usableEnd }
+                time = pieces.map(\.maxTimestamp).max() ?? .none
+            }
+            greatest = max(greatest ?? time, time)
+        }
+        return greatest
     }
 
     func timestamp(near offset: Offset) throws(StorageError) -> Timestamp {
@@ -139,10 +157,19 @@ final class RemoteLog: RemoteRecords {
         return Timestamp(milliseconds: before.milliseconds + Int64(min(share * span, 1e15)))
     }
 
+    func flush(upTo end: Offset) -> Offset {
+        let now = clock.now
+        return state.withLock { state in
+            if let flush = state.flush, now - flush.requestedAt < RemoteLog.flushInterval { return flush.end }
+            state.flush = (end, now)
+            return end
+        }
+    }
+
     func uploadedEnd(from offset: Offset) -> Offset {
         state.withLock { state in
-            // What is lost is not waited for: followers would keep all that comes behind it.
-            state.missing.reduce(state.list?.end(from: offset) ?? offset) { end, hole in
+            // Holes are reported separately. Each replica checks for them before it deletes its own copy.
+            (state.missing + state.unreadable).reduce(state.list?.end(from: offset) ?? offset) { end, hole in
                 hole.contains(end) ? state.list?.end(from: hole.upperBound) ?? end : end
             }
         }

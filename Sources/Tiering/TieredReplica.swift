@@ -45,6 +45,9 @@ final class TieredReplica {
     let remote: RemoteLog
     var configuration: TieringConfiguration
     var isReplaced = false
+    let createdAt: Instant
+    /// The log start offset at that time.
+    let initialStart: Offset
 
     var (listing, uploading, trimming, deleting, asking) = (Turn(), Turn(), Turn(), Turn(), Turn())
     /// When a leader lists its objects again, though no reader needs it.
@@ -53,8 +56,18 @@ final class TieredReplica {
     var isUrgent = false
     /// Objects that were uploaded while a list was in flight, which may lack them.
     var unlisted: [ObjectList.Object] = []
-    /// When a list first had a hole.
-    var holeSince: Instant?
+    /// The end of the objects that each writer of another history has uploaded.
+    var foreignEnds: [WriterId: Offset] = [:]
+    /// Objects that have lost their facts while their records are still on disk. They are uploaded again.
+    var incomplete: Set<ObjectName> = []
+    /// The next check before a local deletion lists the objects from this base offset on.
+    var verifiedBase = Offset.zero
+    /// Since when an uncleanly elected leader has waited for the bucket.
+    var awaitsBucketSince: Instant?
+    /// The offsets that the last listing lacked, each with the time of the first listing that lacked them.
+    var holes: [(offsets: Range<Offset>, since: Instant)] = []
+    /// When a listing for an empty replica was first found empty.
+    var emptyListingSince: Instant?
     /// The log start offsets that objects in the bucket name, the latest one last, and when the next one may be written.
     var startMarks: [StartMark] = []
     var nextStartMark = Instant(nanoseconds: .min)
@@ -74,12 +87,15 @@ final class TieredReplica {
     var activeSince: (base: Offset, since: Instant)?
     var sizes = BucketSample.Sizes()
 
-    init(_ replica: Partition, _ role: Role, _ remote: RemoteLog, _ configuration: TieringConfiguration) {
+    init(_ replica: Partition, _ role: Role, _ remote: RemoteLog, _ configuration: TieringConfiguration, at now: Instant) {
+        createdAt = now
+        initialStart = replica.log.startOffset
         (self.replica, self.role, self.remote, self.configuration) = (replica, role, remote, configuration)
     }
 
     var topic: String { replica.id.topic }
     var log: PartitionLog { replica.log }
+    var hasRecords: Bool { log.startOffset < log.endOffset }
     var isCurrent: Bool { !isReplaced && role == Role(replica, role.id) }
 
     /// For log lines.

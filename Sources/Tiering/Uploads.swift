@@ -6,6 +6,9 @@
 // Owner: the loop of the `BucketService`.
 
 import Basics
+import Bytes
+import Channel
+import ClusterImage
 import Configuration
 import Environment
 import Log
@@ -32,6 +35,8 @@ final class Uploads {
         var attempts = 0
         /// Only the list is missing.
         var isWritten = false
+        /// Listings that did not show the object.
+        var missCount = 0
     }
 
     private unowned let service: BucketService
@@ -42,6 +47,8 @@ final class Uploads {
     /// The pool checks one object at a time.
     private var isChecking = false
     private var pace = Pace()
+    /// Set while the store accepts uploads that its listings do not show.
+    private var unconfirmed: (since: Instant, last: Instant, backoff: Backoff, retryAt: Instant)?
 
     init(_ service: BucketService) { self.service = service }
 
@@ -49,14 +56,18 @@ final class Uploads {
     private var rate: Int { service.context.replicas.dynamicInt("remote.log.manager.copy.max.bytes.per.second") }
 
     func visit(_ entry: TieredReplica) {
-        if dueOffsets(of: entry) != nil, entry.uploading.take(at: service.now) { due.append(entry) }
+        if dueOffsets(of: entry) != nil, service.writers.isReady(for: entry), entry.uploading.take(at: service.now) {
+            due.append(entry)
+        }
     }
 
     /// The records that should be uploaded now. Only committed records of transactions that have ended never change.
     private func dueOffsets(of entry: TieredReplica) -> Range<Offset>? {
         let (view, stable, now) = (entry.log.view, entry.replica.lastStableOffset, service.now)
         let list = entry.remote.list
-        let first = list?.end(from: view.localStartOffset) ?? view.localStartOffset
+        let (unreadable, flushEnd) = entry.remote.state.withLock { ($0.unreadable, $0.flush?.end ?? .none) }
+        var first = list?.end(from: view.localStartOffset) ?? view.localStartOffset
+        for damaged in unreadable where damaged.contains(first) { first = list?.end(from: damaged.upperBound) ?? first }
         let sealed = view.segments.dropLast().reversed().prefix { $0.base >= first }
         (entry.sizes.pendingSegments, entry.sizes.pendingBytes) = (sealed.count, sealed.reduce(0) { $0 + $1.sealedSize })
         if let list { entry.uploadedEnd = list.end(from: view.localStartOffset) }
@@ -75,7 +86,7 @@ final class Uploads {
             let last = list.object(holding: first + -1)?.name.time.milliseconds ?? 0
             age = max(age, .milliseconds(max(0, service.context.node.wallClock.milliseconds - last)))
         }
-        let end = age >= roll - min(roll / 10, .seconds(300)) ? stable : sealedEnd(view, stable)
+        let end = first < flushEnd || age >= roll - min(roll / 10, .seconds(300)) ? stable : sealedEnd(view, stable)
         return first < end ? first..<end : nil
     }
 
@@ -88,7 +99,7 @@ final class Uploads {
         // One upload at a time keeps a quota in each second.
         while runningCount < (rate < .max ? 1 : min(Uploads.runningMax, bucket.concurrency)), bucket.isReady(.write),
             bucket.isReady(.list),
-            pace.next(at: rate) <= service.now,
+            pace.next(at: rate) <= service.now, unconfirmed?.retryAt ?? service.now <= service.now,
             service.ownership.state == .own
         {
             if let upload = failed.next() {
@@ -97,7 +108,7 @@ final class Uploads {
                 continue
             }
             guard !isChecking, let entry = due.next() else { return }
-            guard entry.isCurrent, let offsets = dueOffsets(of: entry) else {
+            guard entry.isCurrent, service.writers.isReady(for: entry), let offsets = dueOffsets(of: entry) else {
                 entry.uploading.end(next: service.now)
                 continue
             }
@@ -108,6 +119,7 @@ final class Uploads {
     private func check(_ offsets: Range<Offset>, of entry: TieredReplica) {
         let (log, node, chosenAt) = (entry.log, service.context.node, service.now)
         let (pieceBytes, random) = (node.configuration.int("martlet.remote.piece.bytes"), node.environment.random.next())
+        let writer = service.writers.id
         (isChecking, runningCount) = (true, runningCount + 1)
         service.context.runOnPool {
             Result { () throws(StorageError) in try log.nextObject(of: offsets, pieceBytes: pieceBytes, random: random) }
@@ -116,9 +128,23 @@ final class Uploads {
             if case .failure(let error) = result, error != .closed {
                 node.logger.error("bucket", "cannot read records for their upload", entry.fields + [("reason", "\(error)")])
             }
-            guard let object = try? result.get() else { return finish(entry, after: .seconds(10)) }
+            // Followers of an older release would delete their copies of skipped records.
+            if case .failure(.corrupt) = result, writer != nil { return skipDamage(in: offsets, of: entry) }
+            guard var object = try? result.get() else { return finish(entry, after: .seconds(10)) }
+            if let writer { object.name.sign(as: writer) }
             send(Upload(entry: entry, object: object, chosenAt: chosenAt))
             begin()
+        }
+    }
+
+    /// The records behind a damaged batch still need their backup. All replicas keep the skipped ones on disk.
+    private func skipDamage(in offsets: Range<Offset>, of entry: TieredReplica) {
+        service.context.runOnPool({ [log = entry.log] in log.endOfDamage(in: offsets) }) { [self] end in
+            entry.remote.state.withLock {
+                $0.unreadable.append(offsets.lowerBound..<end)
+                $0.unreadable.sort { $0.lowerBound < $1.lowerBound }
+            }
+            finish(entry, after: .zero)
         }
     }
 
@@ -131,9 +157,16 @@ final class Uploads {
             log.view.truncationCount == count
         }
         pace.record(object.range.count, at: service.now)
-        let requests: [BucketRequest] = [
+        var requests: [BucketRequest] = [
             .put(folder.facts(object.name), object.facts.encoded), .upload(folder.log(object.name), batches),
         ]
+        // A topic that is deleted soon after its creation has no description yet.
+        if entry.remote.state.withLock({ $0.flush?.end ?? .none > object.name.base }),
+            let topic = service.context.view.image.topics[entry.replica.topicId]
+        {
+            let description = ClusterDescription(service).describe(topic).text
+            requests.insert(.put("topics/\(entry.role.id)", ByteSlice(Array(description.utf8))), at: 0)
+        }
         bucket.send(all: requests[...], for: entry.topic) { [self] isWritten in
             if isWritten { confirm(upload) } else { retry(upload) }
         }
@@ -142,10 +175,32 @@ final class Uploads {
     private func confirm(_ upload: Upload) {
         let (entry, object) = (upload.entry, upload.object)
         bucket.list(entry.remote.folder.log(object.name), for: entry.topic, read: { $0.isEmpty ? $1 : nil }) { [self] sizes in
+            guard sizes != [object.range.count] else { return accept(upload) }
             var upload = upload
-            upload.isWritten = sizes == nil
-            if sizes == [object.range.count] { accept(upload) } else { retry(upload) }
+            if sizes != nil {
+                upload.missCount += 1
+                pauseAfterMiss(of: entry)
+            }
+            // Some listings are late, so the object is looked for twice before it is sent again.
+            upload.isWritten = sizes == nil || !upload.missCount.isMultiple(of: 2)
+            retry(upload)
         }
+    }
+
+    private func pauseAfterMiss(of entry: TieredReplica) {
+        let now = service.now
+        var state = unconfirmed ?? (now, now, Backoff(from: bucket.delays.lowerBound, to: bucket.delays.upperBound), now)
+        if state.retryAt <= now { state.retryAt = now + state.backoff.next() }
+        state.last = now
+        unconfirmed = state
+        let error = BucketError(.unconfirmed)
+        service.context.logger.warning(
+            "bucket", "\(error.cause); retrying", entry.fields + [("help", error.remedy)], atMostEvery: .seconds(30))
+    }
+
+    var problem: (cause: String, remedy: String, age: Duration)? {
+        guard let unconfirmed, service.now < unconfirmed.retryAt + .seconds(90) else { return nil }
+        return (BucketError(.unconfirmed).cause, BucketError(.unconfirmed).remedy, unconfirmed.last - unconfirmed.since)
     }
 
     private func retry(_ upload: Upload) {
@@ -164,6 +219,8 @@ final class Uploads {
     private func accept(_ upload: Upload) {
         let (entry, name) = (upload.entry, upload.object.name)
         let object = ObjectList.Object(name, size: upload.object.range.count)
+        unconfirmed = nil
+        entry.incomplete.remove(name)
         entry.remote.state.withLock { $0.list?.insert(object) }
         if entry.listing.isTaken { entry.unlisted.append(object) }
         if let active = entry.activeSince, name.end >= active.base {

@@ -1,6 +1,8 @@
 // Types of resources that only Martlet has (Docs/decisions/0006). DescribeConfigs returns them as configurations.
 
 extension DescribeConfigsRequest {
+    package static let martletTypes: ClosedRange<Int8> = 110...127
+
     /// The open ports of this broker.
     package static let portsType: Int8 = 116
     /// The plan of the balance, which the active controller has.

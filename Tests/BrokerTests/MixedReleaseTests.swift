@@ -64,16 +64,16 @@ import WireProtocol
             #expect(streams.errorCode == .unsupportedVersion)
             #expect(streams.errorMessage == "The cluster offers no streams groups \(reason).")
             #expect(try peer.partitionCount(of: "__transaction_state") == 0)
-            #expect(broker.log.holding("does not offer a feature yet").count == 7)
+            #expect(broker.log.holding("does not offer a feature yet").count == 9)
             #expect(
                 try peer.metric("martlet_feature_waiting", of: 1).contains { $0.contains("transactions") && $0.contains("node 9") })
 
             // The node is upgraded.
-            try broker.registerOthers([9], port: node.port, martletVersion: 3)
+            try broker.registerOthers([9], port: node.port, martletVersion: 4)
             _ = try peer.create("__transaction_state", on: [1])
             #expect(try peer.beginProducer("tx").errorCode == .none)
             _ = try eventually("a member joins") { try join(peer).errorCode == .none ? true : nil }
-            #expect(broker.log.holding("offers a feature now").count == 7)
+            #expect(broker.log.holding("offers a feature now").count == 9)
             #expect(try peer.metric("martlet_feature_waiting", of: 1).isEmpty)
         }
     }

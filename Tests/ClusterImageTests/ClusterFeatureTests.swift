@@ -38,7 +38,7 @@ import WireProtocol
     }
 
     @Test func `a cluster whose nodes have this release offers everything, whoever is down`() {
-        let nodes: [Int32: Int16?] = [1: 3, 2: 3, 3: 3]
+        let nodes: [Int32: Int16?] = [1: 4, 2: 4, 3: 4]
         let found = gaps(image(nodes, controllers: nodes, fenced: [2, 3]), voters: [1, 2, 3, 4])
         #expect(found == FeatureGaps())
     }
@@ -53,9 +53,13 @@ import WireProtocol
     }
 
     @Test func `a feature waits for the nodes below its own level`() {
-        let (found, latest) = (gaps(image([1: 3, 2: 1])), [ClusterFeature.objectStorage, .streamsGroups, .balance])
-        #expect(found.certain.map(\.feature) == [.delaysAndIds] + latest && found[.delaysAndIds]?.end == "node 2 is upgraded")
-        #expect(gaps(image([1: 3, 2: 2])).certain.map(\.feature) == latest)
+        let level3: [ClusterFeature] = [.objectStorage, .streamsGroups, .balance]
+        let level4: [ClusterFeature] = [.queueRecovery, .bucketWriters]
+        let found = gaps(image([1: 4, 2: 1]))
+        #expect(found.certain.map(\.feature) == [.delaysAndIds] + level3 + level4)
+        #expect(found[.delaysAndIds]?.end == "node 2 is upgraded")
+        #expect(gaps(image([1: 4, 2: 2])).certain.map(\.feature) == level3 + level4)
+        #expect(gaps(image([1: 4, 2: 3])).certain.map(\.feature) == level4)
     }
 
     @Test func `voters of Apache Kafka forget settings, and have the rest`() {

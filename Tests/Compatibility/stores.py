@@ -128,6 +128,8 @@ class FaultyStore(Store):
         self.clock = 0
         # Then each list begins with an empty page.
         self.has_versions = False
+        # The response to conditional writes, if the store rejects them all.
+        self.conditional_error = None
         self.counts = collections.Counter()
         self.lock = threading.Lock()
         self.pages = {}
@@ -147,6 +149,19 @@ class FaultyStore(Store):
     def names(self, part=""):
         with self.lock:
             return sorted(name for name in self.objects if part in name)
+
+    def contains(self, part, text):
+        """Whether an object with `part` in its name contains `text`."""
+        return any(text.encode() in self.objects.get(name, b"") for name in self.names(part))
+
+    def remove(self, names):
+        """Deletes objects, and returns them for `put`."""
+        with self.lock:
+            return {name: self.objects.pop(name) for name in names}
+
+    def put(self, objects):
+        with self.lock:
+            self.objects.update(objects)
 
     def close(self):
         self.server.shutdown()
@@ -217,6 +232,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
             return 200, self.listing(query.get("prefix", ""), query.get("start-after", ""), "delimiter" in query)
         tag = f'"{hashlib.md5(objects[name]).hexdigest()}"' if name in objects and name.endswith("owner") else '"other"'
         if self.command == "PUT":
+            if self.store.conditional_error and ("if-match" in self.headers or "if-none-match" in self.headers):
+                return self.store.conditional_error
             if self.headers.get("if-match", tag) != tag or "if-none-match" in self.headers and name in objects:
                 return 412, "PreconditionFailed"
             objects[name] = body

@@ -220,6 +220,26 @@ def test_temporary_keys_are_fetched_and_renewed(source, store, make_tiered, tmp_
     assert read(node, "t") == list(range(100)) and source in node.log.read_text().split("found a key")[1].splitlines()[0]
 
 
+def test_a_hanging_credential_source_blocks_nothing_while_the_key_is_valid(store, make_tiered, monkeypatch):
+    asked, finished = [], threading.Event()
+
+    def issue(*_):
+        asked.append(True)
+        if len(asked) > 1:
+            finished.wait(120)
+        end = (datetime.datetime.now(datetime.UTC) + datetime.timedelta(seconds=20)).strftime("%Y-%m-%dT%H:%M:%SZ")
+        return 200, json.dumps({"AccessKeyId": KEY, "SecretAccessKey": SECRET, "Token": "t", "Expiration": end}).encode()
+    store.tokens[KEY], store.pages = "t", {"/container": issue}
+    monkeypatch.setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", f"http://127.0.0.1:{store.port}/container")
+    node = make_tiered(store, "martlet.remote.credentials=container")
+    try:
+        fill(node, 100)
+        until(lambda: len(asked) > 1)
+        assert read(node, "t") == list(range(100))
+    finally:
+        finished.set()
+
+
 def test_a_web_identity_token_is_not_sent_to_a_custom_store(store, make_tiered, tmp_path, monkeypatch):
     received = []
     store.pages = {"/": lambda _, body: received.append(body) or (403, "AccessDenied")}
@@ -292,9 +312,8 @@ def test_missing_and_damaged_objects_are_reported_and_never_skipped(node, store)
         del store.objects[names[0]], store.objects[names[2]]
         store.objects[names[4]] = store.objects[names[4]][:100] + b"y" + store.objects[names[4]][101:]
     restart(node)
-    until(lambda: offset(node, "t", -2) == bases[1])
-    until(lambda: f"finds {bases[3] - bases[2]} records of topic t neither" in health(node))
-    for start, end in [(bases[1], bases[2]), (bases[3], bases[4])]:
+    until(lambda: f"finds {bases[1] + bases[3] - bases[2]} records of topic t neither" in health(node))
+    for start, end in [(0, 0), (bases[1], bases[2]), (bases[3], bases[4])]:
         done = martlet(node, "consume", "t", "--offset", str(start), "-e", "-f", "%o\\n", check=False)
         assert done.returncode != 0 and done.stdout.split() == [str(number) for number in range(start, end)]
     assert "an object is damaged" in node.log.read_text()

@@ -122,17 +122,26 @@ extension Admin {
             var (found, remaining) = (DelayedRecords(), metadata.brokers.count)
             var failure = ClientError.refused(
                 .unsupportedVersion, "the brokers run Apache Kafka, or a Martlet without delayed records")
-            for broker in metadata.brokers {
-                client.request(request, to: .node(broker.id), deadline: deadline, isRepeatable: false) { result in
-                    switch result {
-                    case .failure(let error): failure = error
-                    case .success(let response):
-                        if let code = add(response, &found), code.isError, code != .invalidRequest {
-                            failure = .refused(code, topic.map { "topic '\($0)'" } ?? "the cluster", nil)
-                        }
+            let finish = { (result: Result<Request.Response, ClientError>?) in
+                switch result {
+                case nil: break
+                case .failure(let error): failure = error
+                case .success(let response):
+                    if let code = add(response, &found), code.isError, code != .invalidRequest {
+                        failure = .refused(code, topic.map { "topic '\($0)'" } ?? "the cluster", nil)
                     }
-                    remaining -= 1
-                    if remaining == 0 { completion(found.isKnown ? .success(found) : .failure(failure)) }
+                }
+                remaining -= 1
+                if remaining == 0 { completion(found.isKnown ? .success(found) : .failure(failure)) }
+            }
+            for broker in metadata.brokers {
+                runsKafka(broker.id) { result in
+                    switch result {
+                    case .failure(let error): finish(.failure(error))
+                    case .success(true): finish(nil)
+                    case .success(false):
+                        client.request(request, to: .node(broker.id), deadline: deadline, isRepeatable: false) { finish($0) }
+                    }
                 }
             }
         }

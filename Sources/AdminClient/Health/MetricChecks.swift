@@ -51,12 +51,17 @@ private struct MetricCheck: Sendable {
             metric: "martlet_balance_impossible_moves", severity: .warning, kind: "impossible-moves", subject: "the balance",
             text: "cannot make {value} move{s} away from lost or drained brokers", remedy: "`martlet cluster balance` says why"),
         MetricCheck(
-            metric: "martlet_delayed_lateness_seconds", severity: .warning, kind: "late-records",
+            metric: "martlet_queue_stalled_seconds", severity: .degraded, kind: "stalled-queue",
+            text: "has been unable to {operation} of {topic} for {time}", remedy: "the broker's log has the cause",
+            // A failover takes less.
+            applies: { $0 >= 10 }),
+        MetricCheck(
+            metric: "martlet_delayed_lateness_seconds", severity: .degraded, kind: "late-records",
             text: "has delayed records that are due for {time}",
             remedy: "their topic has no leader, too few replicas in sync, or is a full queue: the log of the broker names it",
             applies: { $0 >= 60 }),
         MetricCheck(
-            metric: "martlet_bucket_problem_seconds", severity: .warning, kind: "bucket",
+            metric: "martlet_bucket_problem_seconds", severity: .degraded, kind: "bucket",
             text: "has a problem with the bucket: {cause}", remedy: "{remedy}",
             // A request that fails once is repeated.
             applies: { $0 >= 3 }),
@@ -65,10 +70,18 @@ private struct MetricCheck: Sendable {
             text: "finds {value} record{s} of topic {topic} neither on its disk nor in the bucket",
             remedy: "its log names the offsets: put their objects back, or give them up by martlet topic delete-records"),
         MetricCheck(
-            metric: "martlet_bucket_lateness_seconds", severity: .warning, kind: "late-uploads",
+            metric: "martlet_bucket_lateness_seconds", severity: .degraded, kind: "late-uploads",
             text: "is {time} late with the uploads of topic {topic}: a restore would miss more, and the disk fills",
             remedy: "see its problems with the bucket, remote.log.manager.copy.max.bytes.per.second, and its log",
             applies: { $0 >= 300 }),
+        MetricCheck(
+            metric: "martlet_bucket_unreadable_records", severity: .degraded, kind: "damaged-uploads",
+            text: "cannot upload {value} record{s} of topic {topic}, because its copy is damaged",
+            remedy: "its log names the partition: make another replica the leader, which then uploads its copy"),
+        MetricCheck(
+            metric: "martlet_bucket_foreign_writers", severity: .warning, kind: "foreign-objects", subject: "the bucket",
+            text: "has objects of topic {topic} from a copy of this cluster; they are ignored",
+            remedy: "stop the copy or give it another rsm.config.key.prefix; the leader's log names the objects"),
         MetricCheck(
             metric: "martlet_bucket_unknown_topics", severity: .warning, kind: "unknown-objects", subject: "the bucket",
             text: "has {value} topic{s} that the cluster does not know", remedy: "`martlet topic restore` lists them"),
@@ -92,7 +105,7 @@ private struct MetricCheck: Sendable {
             // A shorter one is over before anybody has read of it.
             applies: { $0 >= 30 }),
         MetricCheck(
-            metric: "martlet_share_unwritten_dead_letters", severity: .warning, kind: ClusterProblem.unwrittenLetters,
+            metric: "martlet_share_unwritten_dead_letters", severity: .degraded, kind: ClusterProblem.unwrittenLetters,
             subject: "group {group}", text: "has {value} record{s} of topic {topic} whose dead letter{s} cannot be written",
             remedy: "`martlet group explain {group}` says why"),
         MetricCheck(

@@ -3,14 +3,18 @@
 //
 //     clusters                 an entry for each cluster id in the bucket
 //     list FOLDER [AFTER]      an entry with the size of each of the next objects, and `more` if the list goes on
+//     writers                  the writer IDs that this cluster trusts, in pieces
 //     get NAME                 the text of a description, in pieces; never records
 
 import Basics
 import Bytes
 import Channel
+import ClusterImage
+import Configuration
 import Environment
 import Log
 import Metadata
+import Replicas
 import Serving
 import WireProtocol
 
@@ -20,6 +24,12 @@ enum BucketExplanation {
     static func explain(_ names: [String], _ call: Call, _ completion: @escaping ([Explanations.Result]) -> Void) {
         // One answer only: a request may name many resources.
         let prefix = call.shard.node.identity.clusterId + "/"
+        if names.first == "writers" {
+            var list = BucketResponse()
+            let writers = TieringConfiguration.writers(in: call.shard.view.image.configuration(.broker, ""))
+            list.body = ByteSlice(Array(writers.joined(separator: ",").utf8))
+            return completion([Explanations.result(type, "writers", entries(list, 0))])
+        }
         guard let name = names.first, let request = request(name.split(separator: " ").map(String.init), prefix) else {
             return completion([])
         }
@@ -41,7 +51,7 @@ enum BucketExplanation {
         let isPlain = words.allSatisfy { $0.utf8.count < 1000 && !$0.contains("..") && !$0.contains("%") }
         guard isPlain, words.count >= 2 else { return nil }
         if words[0] == "list" { return .list(prefix: prefix + words[1], after: words.count > 2 ? prefix + words[2] : "") }
-        let isDescription = ["owner", "topics/", "cluster/", "offsets/"].contains(where: words[1].hasPrefix)
+        let isDescription = ["owner", "topics/", "cluster/", "offsets/", "writers/"].contains(where: words[1].hasPrefix)
         return words[0] == "get" && isDescription ? .get(prefix + words[1]) : nil
     }
 

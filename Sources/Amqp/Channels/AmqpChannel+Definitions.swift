@@ -133,6 +133,7 @@ extension AmqpChannel {
             try virtualHost.requireEqual(declaration, settings.kind, virtualHost.queue(known.name, for: client))
             guard isMade else { return count(known, given, method) }
             host.count(.queueCreated)
+            guard known.settings.unusedMax == nil else { return count(known, given, method) }
             lastQueue = known.name
             return respond(to: method, declared: known.name, Answer())
         }

@@ -170,7 +170,36 @@ final class AmqpClient {
     /// Ends the connection if its virtual host is gone, or all rights of its user there.
     func checkAdmission() {
         guard let error = Accounts(host.context.replicas).admissionError(terms) else { return }
-        end(.failed(AmqpError(.connectionForced, error.explanation)))
+        forceClose(error.explanation)
+    }
+
+    // MARK: Fencing
+
+    /// Closes the connection with 320, after which client libraries reconnect.
+    func forceClose(_ reason: String) { end(.failed(AmqpError(.connectionForced, reason))) }
+
+    private var consumers: [Consumer] { channels.values.flatMap(\.consumers.values) }
+
+    /// Whether the connection owns or consumes one of the queues.
+    func uses(anyOf queues: Set<Uuid>) -> Bool {
+        exclusiveQueues.contains(where: queues.contains) || consumers.contains { queues.contains($0.handle.queue.id) }
+    }
+
+    func holdsMessage(of handle: QueueHandle, from offset: Int64) -> Bool {
+        channels.values.contains { channel in
+            let deliveries = channel.held.values + channel.uncommittedAcknowledgements.flatMap(\.deliveries)
+            return deliveries.contains { $0.handle === handle && $0.id >= offset }
+                || channel.parked.contains { entry, consumer in consumer.handle === handle && entry.id >= offset }
+        }
+    }
+
+    /// Whether the connection has a queue or a lock that ends when its broker is fenced.
+    var hasExclusiveState: Bool {
+        exclusiveQueues.contains { host.table.queues[$0] != nil }
+            || consumers.contains { consumer in
+                let queue = consumer.handle.queue
+                return consumer.terms.isExclusive || queue.declaration.isAutoDelete || queue.home?.node == host.nodeId
+            }
     }
 
     // MARK: From the session

@@ -71,7 +71,7 @@ final class QueueAppender {
     private var sequence: Int32 = 0
     /// It waits for a producer id, or before another attempt.
     private var isPausing = false
-    private var lastProgress = Instant.distantFuture
+    private(set) var lastProgress = Instant.distantFuture
     private(set) var addedCount = 0
     private(set) var finishedCount = 0
     /// So many of the added messages may not wait for further ones (`Linger`).

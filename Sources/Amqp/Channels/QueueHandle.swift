@@ -5,6 +5,7 @@
 
 import Basics
 import Environment
+import Monitoring
 
 final class QueueHandle {
     /// What a channel gets for a question.
@@ -38,6 +39,8 @@ final class QueueHandle {
     /// Those that the leader has accepted.
     private var consumers: [Int64: Consumer] = [:]
     private var holds: [HoldKey: MessageMark] = [:]
+    /// The leader epoch of the last delivery. That leader has accepted all earlier `holds`.
+    private var deliveryEpoch: LeaderEpoch?
     /// Dispositions that must be stored and are not known to be. `storedCount` of this term lie before them.
     private var unstored: ArraySlice<(id: Int64, Disposition)> = []
     private var storedCount = 0
@@ -64,6 +67,11 @@ final class QueueHandle {
 
     /// Nil while the handle is not attached.
     var leader: NodeId? { term == nil ? nil : place?.node }
+
+    /// Nil unless publishes wait for the leader.
+    var stall: QueueStall? {
+        appender.hasMessages ? QueueStall(queue.declaration.topic, .publish, for: host.loop.now - appender.lastProgress) : nil
+    }
 
     // MARK: For channels
 
@@ -106,7 +114,10 @@ final class QueueHandle {
         send(.cancel(consumer: id))
     }
 
-    func hold(_ mark: MessageMark, consumer: Int64) { holds[HoldKey(id: mark.id, consumer: consumer)] = mark }
+    func hold(_ mark: MessageMark, consumer: Int64) {
+        holds[HoldKey(id: mark.id, consumer: consumer)] = mark
+        deliveryEpoch = place?.epoch
+    }
 
     func dispose(_ id: Int64, consumer: Int64, _ disposition: Disposition) {
         guard !isGone else { return }
@@ -170,7 +181,7 @@ final class QueueHandle {
                 Attachment(
                     consumers: consumers.values.map(\.terms).sorted { $0.id < $1.id },
                     claims: holds.map { ($0.value, $0.key.consumer) }.sorted { ($0.0.id, $0.1) < ($1.0.id, $1.1) },
-                    unstored: Array(unstored))))
+                    unstored: Array(unstored), deliveryEpoch: host.mailroom.supportsQueueRecovery(new.node) ? deliveryEpoch : nil)))
         for index in asks.indices { asks[index].isSent = false }
         markDue()
     }
@@ -228,11 +239,23 @@ final class QueueHandle {
             consumer.channel.receive(entry, for: consumer)
         case .answer(let number, let answer):
             if let index = asks.firstIndex(where: { $0.number == number }) { asks.remove(at: index).then(.answered(answer)) }
+        case .truncated(let end): forgetMessages(from: end)
+        case .displaced(let id): consumers[id]?.channel.client.forceClose("another consumer has taken over \(queue.title)")
         case .stored(let count):
             unstored = unstored.dropFirst(max(0, count - storedCount))
             unstored.forgetRemoved()
             storedCount = max(storedCount, count)
         }
+    }
+
+    /// The log has lost these messages. AMQP cannot revoke a delivery tag, so the connections that have one are closed.
+    private func forgetMessages(from end: Int64) {
+        detach()
+        for client in host.allClients where client.holdsMessage(of: self, from: end) {
+            client.forceClose("\(queue.title) has lost messages that this connection has not acknowledged")
+        }
+        holds = holds.filter { $0.key.id < end }
+        unstored.removeAll { $0.id >= end }
     }
 
     /// The queue was deleted. Channels may still hold its messages.

@@ -173,6 +173,10 @@ struct DefinitionChange {
 
     init() {}
 
+    var isRemoval: Bool {
+        entries.allSatisfy { [.delete, .subtract].contains(ConfigurationChange.Operation(rawValue: $0.configOperation)) }
+    }
+
     /// Creates the topic of a queue.
     init(creating declaration: QueueDeclaration, _ settings: QueueSettings) {
         topic = declaration.topic

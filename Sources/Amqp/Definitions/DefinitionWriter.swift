@@ -4,6 +4,7 @@
 // Owner: the loop of the queues.
 
 import Basics
+import Configuration
 import Environment
 import Metadata
 import Monitoring
@@ -11,8 +12,8 @@ import WireProtocol
 
 final class DefinitionWriter {
     private static let timeout = Duration.seconds(30)
-    /// One broker that hangs must not stop every program that starts.
-    private static let othersTime = Duration.seconds(1)
+    /// How long a removal waits for a broker that does not respond. Missing a removal loses no message.
+    private static let removalTime = Duration.seconds(1)
     /// Removals in one change. The controller takes 10,000 records at once.
     private static let removalsMax = 4000
 
@@ -36,6 +37,9 @@ final class DefinitionWriter {
 
     init(_ host: AmqpHost) { self.host = host }
 
+    /// How long any other change waits. By then such a broker has the change, or has lost its session and routes nothing.
+    var sessionTimeout: Duration { .milliseconds(host.node.configuration.int("broker.session.timeout.ms")) }
+
     private var table: DefinitionTable { host.table }
 
     /// `then` runs when the table has the change, and what it has made garbage is gone.
@@ -45,10 +49,12 @@ final class DefinitionWriter {
             let error = AmqpError(.preconditionFailed, "a definition may have \(Int16.max) bytes: give it fewer arguments")
             return _ = host.after(.zero) { then(error) }
         }
+        let wait = change.isRemoval ? DefinitionWriter.removalTime : sessionTimeout
         write(change) { [self] result in
             switch result {
             case .failure(let error): then(error)
-            case .success(let offset): sweep(rounds: 8) { [self] in awaitOthers(max(offset, table.endOffset)) { then(nil) } }
+            case .success(let offset):
+                sweep(rounds: 8) { [self] in awaitOthers(max(offset, table.endOffset), for: wait) { then(nil) } }
             }
         }
     }
@@ -82,13 +88,13 @@ final class DefinitionWriter {
 
     // MARK: Barriers
 
-    private func awaitOthers(_ offset: Offset, then: @escaping () -> Void) {
+    private func awaitOthers(_ offset: Offset, for time: Duration, then: @escaping () -> Void) {
         let others = host.mailroom.others
         for node in others { host.mailroom.send(.catchUp(offset), to: node) }
-        wait(for: Set(others), offset, DefinitionWriter.othersTime) { [host] isComplete in
+        wait(for: Set(others), offset, time) { [host] isComplete in
             if !isComplete {
                 host.logger.warning(
-                    "metadata", "a broker has not confirmed an AMQP definition within a second: its clients may miss it for now",
+                    "metadata", "a broker has not confirmed an AMQP definition in time; check the network between the brokers",
                     atMostEvery: .seconds(60))
             }
             then()
@@ -118,7 +124,7 @@ final class DefinitionWriter {
 
     /// Tells `node` when this broker has the metadata below `offset`.
     func catchUp(to offset: Offset, for node: NodeId) {
-        wait(for: [host.nodeId], offset, DefinitionWriter.othersTime) { [host] in
+        wait(for: [host.nodeId], offset, sessionTimeout) { [host] in
             if $0 { host.mailroom.send(.caughtUp(offset), to: node) }
         }
     }

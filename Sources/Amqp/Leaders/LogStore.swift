@@ -19,7 +19,8 @@ final class LogStore: QueueStore {
     private let queue: QueueDefinition
     private let log: QueueLog
     private var cursor: QueueCursor?
-    /// A former leader may have delivered the messages below it.
+    private(set) var reservation: DeliveryReservation?
+    /// If the share state has no delivery bounds, a former leader may have delivered all messages below this offset.
     private let doubtEnd: Int64
     /// The ready messages below `indexEnd` whose level is above 0.
     private var index = ReadyIndex()
@@ -44,9 +45,16 @@ final class LogStore: QueueStore {
         }
         guard let cursor, cursor.isOpen else { return false }
         cursor.refresh()
+        if reservation == nil {
+            let id = Int64(bitPattern: host.makeId().low | 1)
+            reservation = DeliveryReservation(cursor, id: id, fallbackEnd: doubtEnd) { [host, queue] in
+                host.leaders.markDue(queue.id)
+            }
+        }
         return true
     }
 
+    var unreadableSince: Instant? { readyCount > 0 ? log.unreadableSince : nil }
     var hasEnded: Bool { log.hasEnded || cursor?.hasEnded ?? false }
     func mayDeliver() -> Bool { cursor?.confirmLeadership() ?? true }
     var readyCount: Int { cursor?.readyCount ?? 0 }
@@ -103,7 +111,8 @@ final class LogStore: QueueStore {
             switch log.message(at: offset) {
             case .later: return .later
             case .found(var entry):
-                (entry.returnCount, entry.isInDoubt) = (cursor.deliveryCount(ofReady: offset) ?? 0, offset < doubtEnd)
+                entry.returnCount = cursor.deliveryCount(ofReady: offset) ?? 0
+                entry.isInDoubt = offset < reservation?.inherited.end(of: queue.settings.level(of: entry.mark.priority)) ?? doubtEnd
                 return .found(entry)
             case .none: if cursor.hold(offset) { cursor.finish([offset], nil) }
             }
@@ -129,6 +138,10 @@ final class LogStore: QueueStore {
             let level = queue.settings.level(of: mark.priority)
             if mark.id < indexEnd, level > 0 { index.insert(mark.id, level: level) }
         }
+        guard !wereSent else { return }
+        for mark in marks.sorted(by: { $0.id > $1.id }) where cursor?.deliveryCount(ofReady: mark.id) == 0 {
+            reservation?.withdrawDelivery(mark.id, level: queue.settings.level(of: mark.priority))
+        }
     }
 
     func finish(_ ids: [Int64], _ reason: DeadLetter.Reason?) { cursor?.finish(ids, reason?.cause) }
@@ -147,6 +160,7 @@ final class LogStore: QueueStore {
 
     func close() {
         log.close()
+        reservation = nil
         cursor.take()?.close()
     }
 }

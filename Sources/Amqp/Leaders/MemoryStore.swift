@@ -26,6 +26,8 @@ final class MemoryStore: QueueStore {
     func open() -> Bool { true }
     var hasEnded: Bool { false }
     func mayDeliver() -> Bool { true }
+    var reservation: DeliveryReservation? { nil }
+    var unreadableSince: Instant? { nil }
     func readyByteCount() -> Int? { byteCount }
     var heldMax: Int { .max }
 

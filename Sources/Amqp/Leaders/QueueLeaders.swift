@@ -5,6 +5,7 @@
 
 import Basics
 import ClusterImage
+import Environment
 import Log
 import Monitoring
 import Operations
@@ -91,6 +92,8 @@ final class QueueLeaders {
     private var leaders: [Uuid: any QueueLeader] = [:]
     /// The epoch in which each queue has had a leader here last.
     private var served: [Uuid: LeaderEpoch] = [:]
+    /// The exact delivery bounds of the queues that this broker has led.
+    private var handovers: [Uuid: DeliveryBounds] = [:]
     /// Queues that this broker shall lead and does not yet. A later view comes when it does, without naming them.
     private var late: Set<Uuid> = []
     /// Leaders that have work, in order and as a set.
@@ -138,6 +141,7 @@ final class QueueLeaders {
             if queue == nil || leaders[id]?.hasEnded ?? false { close(id) }
             guard let queue else {
                 served[id] = nil
+                handovers[id] = nil
                 continue
             }
             guard leaders[id] != nil || queue.wasDeclared && host.place(of: queue)?.node == host.nodeId else { continue }
@@ -175,7 +179,38 @@ final class QueueLeaders {
             guest.send(.detached)
             guest.isAttached = false
         }
+        if let bounds = (leader as? WorkQueue)?.store.reservation?.handover { handovers[id] = bounds }
         leader.close()
+    }
+
+    /// Sends the exact delivery bounds to a new leader. Its roll call can arrive before the metadata that names it.
+    func handOver(_ id: Uuid, to node: NodeId, in epoch: LeaderEpoch) {
+        if let current = leaders[id] as? WorkQueue, served[id] ?? epoch < epoch {
+            current.isHandingOver = true
+            if let bounds = current.store.reservation?.handover { handovers[id] = bounds }
+        }
+        guard let bounds = handovers[id], host.mailroom.supportsQueueRecovery(node) else { return }
+        host.mailroom.send(.handover(queue: id, bounds), to: node)
+    }
+
+    func receive(handover bounds: DeliveryBounds, of id: Uuid, from node: NodeId) {
+        (leaders[id] as? WorkQueue)?.handovers[node] = bounds
+    }
+
+    /// Stops all deliveries and stores the exact delivery bounds, because the node shuts down.
+    func prepareHandover(_ completion: @escaping () -> Void) {
+        var remaining = 1
+        let finish = {
+            remaining -= 1
+            if remaining == 0 { completion() }
+        }
+        for case (_, let queue as WorkQueue) in leaders.sorted(by: { $0.key < $1.key }) {
+            queue.isHandingOver = true
+            guard let reservation = queue.store.reservation, reservation.isActive else { continue }
+            remaining += 1
+            reservation.release(then: finish)
+        }
+        finish()
     }
 
     func closeAll() {
@@ -201,6 +236,15 @@ final class QueueLeaders {
         return length
     }
 
+    var stalls: [QueueStall] {
+        leaders.values.compactMap { leader in
+            guard let queue = leader as? WorkQueue else { return nil }
+            let topic = queue.queue.declaration.topic
+            if let since = queue.store.unreadableSince { return QueueStall(topic, .read, for: host.loop.now - since) }
+            return queue.burialsFailingSince.flatMap { QueueStall(topic, .deadLetter, for: host.loop.now - $0) }
+        }
+    }
+
     /// The broker and the id of the only consumer that gets messages; nil if all do.
     func activeConsumer(of queue: QueueDefinition) -> String? {
         guard queue.settings.hasOneActiveConsumer else { return nil }
@@ -210,9 +254,12 @@ final class QueueLeaders {
     // MARK: Letters
 
     func receive(_ call: QueueCall, for id: Uuid, term: Int64, from node: NodeId) {
-        if case .attach = call {
+        if case .attach(let attachment) = call {
             guard let leader = host.table.queues[id].flatMap(leader) else {
                 return host.mailroom.send(.event(queue: id, term: term, .detached), to: node)
+            }
+            if let end = startOfLoss(in: attachment, of: id) {
+                return host.mailroom.send(.event(queue: id, term: term, .truncated(end: end)), to: node)
             }
             leader.guests.byNode.updateValue(Guest(node, term: term, of: id, host), forKey: node)?.isAttached = false
         }
@@ -221,6 +268,15 @@ final class QueueLeaders {
         if case .dispose(let ids, let consumer, _) = call { guest.countHeld(-ids.count, by: consumer) }
         leader.receive(call, from: guest)
         markDue(id)
+    }
+
+    /// Returns where the log has lost its tail, if the attachment has messages from there. Their acknowledgements would otherwise
+    /// apply to the new messages at the same offsets.
+    private func startOfLoss(in attachment: Attachment, of id: Uuid) -> Int64? {
+        guard let epoch = attachment.deliveryEpoch, let log = host.context.view.topic(id)?.replicas[0]?.log,
+            epoch < log.epochs.latest ?? epoch, let end = log.epochs.endOffset(for: epoch, end: log.endOffset)?.end.rawValue
+        else { return nil }
+        return attachment.claims.contains { $0.mark.id >= end } || attachment.unstored.contains { $0.id >= end } ? end : nil
     }
 
     func markPresent(_ node: NodeId, at id: Uuid, in epoch: LeaderEpoch) { leaders[id]?.markPresent(node, in: epoch) }

@@ -32,6 +32,7 @@ final class QueueLog {
     private var wasUsed = false
     /// The offset of the message that was asked for last.
     private var lastAsked: Int64 = -1
+    private(set) var unreadableSince: Instant?
     private var growth: Partition.WatchToken?
 
     init(_ queue: QueueDefinition, _ replica: Partition, _ epoch: LeaderEpoch, _ host: AmqpHost) {
@@ -137,6 +138,7 @@ final class QueueLog {
         case .failure(LogReadError.storage(.inBucket)), .failure(StorageError.inBucket): delay = LoopContext.bucketDelay
         case .failure(let error):
             delay = .seconds(5)
+            unreadableSince = unreadableSince ?? host.loop.now
             host.logger.warning(
                 "share", "cannot read the next messages of an AMQP queue; trying again. A purge passes over them",
                 [("partition", "\(replica.id)"), ("reason", "\(error)")], atMostEvery: .seconds(60))
@@ -148,6 +150,7 @@ final class QueueLog {
     }
 
     private func keep(_ chunk: Chunk) -> Chunk {
+        unreadableSince = nil
         let countMax = isStream ? QueueLog.chunksMax.ofStream : QueueLog.chunksMax.ofQueue
         if chunks.count >= countMax { host.leaders.cachedCount -= chunks.removeFirst().byteCount }
         chunks.append(chunk)

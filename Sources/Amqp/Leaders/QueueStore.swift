@@ -21,6 +21,10 @@ protocol QueueStore: AnyObject {
     var hasEnded: Bool { get }
     /// Whether messages may leave: no other broker can lead the queue.
     func mayDeliver() -> Bool
+    /// Nil for a temporary queue, and while the log is empty.
+    var reservation: DeliveryReservation? { get }
+    /// When reads of the next message began to fail.
+    var unreadableSince: Instant? { get }
     var readyCount: Int { get }
     /// The sum of their bodies. Nil while it is not known.
     func readyByteCount() -> Int?

@@ -44,6 +44,7 @@ extension WorkQueue {
     }
 
     private func send(_ message: Message, _ given: Burial) {
+        guard host.hasSession else { return keep(given, after: .failed) }
         var burial = given
         if burial.served == nil { host.countDeath(in: queue, burial.reason) }
         guard let (letter, route) = host.deadLetter(of: message, in: queue, burial.reason) else { return finishBurial(burial.id) }
@@ -77,6 +78,7 @@ extension WorkQueue {
                 "dead letters of an at-least-once queue wait: bind a queue to its dead letter exchange, or make room there",
                 [("queue", "\(queue.name)")], atMostEvery: .seconds(60))
         }
+        burialsFailingSince = burialsFailingSince ?? host.loop.now
         keptBurials.append(burial)
         if !exchange(&willRepeatBurials, with: true) { after(WorkQueue.repeatDelay.least) { $0.repeatBurials() } }
     }
@@ -89,6 +91,7 @@ extension WorkQueue {
     }
 
     private func finishBurial(_ id: Int64) {
+        if keptBurials.isEmpty { burialsFailingSince = nil }
         store.finish([id], nil)
         forgetRejection(of: id)
         storeSoon(0)

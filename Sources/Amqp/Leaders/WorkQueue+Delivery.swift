@@ -9,10 +9,11 @@ extension WorkQueue {
     /// Messages that leave the queue in one turn of the loop, and that wait for their dead letters.
     static let messagesPerTurn = 1000
     /// The time that a consumer is given for a message that has expired while it was stored.
-    private static let storingMilliseconds: Int64 = 1000
+    static let storingMilliseconds: Int64 = 1000
 
     /// Gives the consumers what they have room for, and keeps the rest within the limits.
     func dispatch() {
+        isAwaitingReservation = false
         for _ in 0..<WorkQueue.messagesPerTurn {
             let index = mayHoldMore ? nextTaker() : nil
             switch head(awaitedBy: index.map { takers[$0] }) {
@@ -25,13 +26,20 @@ extension WorkQueue {
                     return watchExpiry(of: entry)
                 }
                 let taker = takers[index]
-                guard hold(entry, by: taker.guest.node, taker) else { return }
+                isAwaitingReservation = !isReserved(entry)
+                guard !isAwaitingReservation, hold(entry, by: taker.guest.node, taker) else { return }
                 host.leaders.deliver(entry, to: taker)
                 // It goes behind the others of its priority.
                 if takers.count > 1, !settings.hasOneActiveConsumer { add(takers.remove(at: index)) }
             }
         }
         host.leaders.markDue(queue.id)
+    }
+
+    /// Whether the next leader would mark the message as redelivered. If not, the queue works again when that has changed.
+    func isReserved(_ entry: QueuedMessage) -> Bool {
+        guard let reservation = store.reservation else { return true }
+        return !isHandingOver && reservation.covers(entry.id, level: settings.level(of: entry.mark.priority))
     }
 
     var mayHoldMore: Bool { holds.count + burialCount < store.heldMax }
@@ -49,6 +57,7 @@ extension WorkQueue {
         guard store.hold(mark) else { return false }
         let former = holds.updateValue(Hold(mark: mark, node: node, consumer: taker?.terms.id ?? 0), forKey: entry.id)
         precondition(former == nil, "a message is held by one broker at a time")
+        store.reservation?.recordDelivery(mark.id, level: settings.level(of: mark.priority))
         traffic.delivered.add(1, at: host.loop.now)
         if entry.isRedelivered { traffic.redelivered.add(1, at: host.loop.now) }
         return true
@@ -56,7 +65,7 @@ extension WorkQueue {
 
     // MARK: Expiry and length
 
-    private func expiry(of entry: QueuedMessage) -> Timestamp? {
+    func expiry(of entry: QueuedMessage) -> Timestamp? {
         // The record of any other message says what the policy was when it came.
         let ofPolicy = entry.message.source == .kafka ? settings.policyTimeToLive : nil
         let lifetime = min(settings.timeToLive ?? .max, entry.message.timeToLive ?? .max, ofPolicy ?? .max)

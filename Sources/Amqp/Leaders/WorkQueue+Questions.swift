@@ -36,13 +36,17 @@ extension WorkQueue {
         case .count:
             // What has expired or has no room does not count, nor what consumers take at once.
             dispatch()
+            guard !isAwaitingReservation else { return false }
             markUsed()
             respond(Answer(readyCount: store.readyCount))
         case .purge:
             let count = store.readyCount
             store.purge()
             storeNow { respond(Answer(readyCount: count)) }
-        case .consume(let terms): respond(Answer(rejection: subscribe(terms, of: guest)))
+        case .consume(let terms):
+            // Clients expect the ready messages directly behind consume-ok.
+            if case .found(let entry) = store.first(), !isReserved(entry) { return false }
+            respond(subscribe(terms, of: guest))
         case .get:
             dispatch()
             guard store.mayDeliver() else { return false }
@@ -50,7 +54,9 @@ extension WorkQueue {
             switch mayHoldMore ? head() : .none {
             case .later: return false
             case .none: break
-            case .found(let entry): found = hold(entry, by: guest.node, nil) ? entry : nil
+            case .found(let entry):
+                guard isReserved(entry) else { return false }
+                found = hold(entry, by: guest.node, nil) ? entry : nil
             }
             // What has expired behind it does not count.
             if found != nil { _ = head() }
@@ -60,20 +66,12 @@ extension WorkQueue {
         return true
     }
 
-    private func subscribe(_ terms: ConsumerTerms, of guest: Guest) -> Answer.Rejection? {
-        let isShared = !takers.isEmpty || settings.hasOneActiveConsumer
-        guard takers.first?.terms.isExclusive != true, !terms.isExclusive || !isShared else { return .exclusiveUse }
-        guard takers.count < QueueLeaders.consumersMax else { return .tooManyConsumers }
-        add(Taker(guest, terms, start: host.node.wallClock))
-        return nil
-    }
-
     // MARK: Batches
 
     /// Appends a batch if the queue has room for all of it. Returns false while the length is not known.
     private func admit(_ batch: ByteSlice, _ number: Int64, from guest: Guest) -> Bool {
         dispatch()
-        guard let readyBytes = settings.bytesMax < .max ? store.readyByteCount() : 0 else { return false }
+        guard !isAwaitingReservation, let readyBytes = settings.bytesMax < .max ? store.readyByteCount() : 0 else { return false }
         // The messages that consumers wait for do not count, whatever the limits are: `count` is below 0 while there are such.
         var count = store.readyCount + appending.count - awaitedCount + (settings.keepsDeadLetters ? burialCount : 0)
         var bytes = count > 0 ? readyBytes + appending.bytes : 0
@@ -126,7 +124,9 @@ extension WorkQueue {
     ) {
         if isRepeated, lastBatches[guest.node] == number { return guest.send(.appended(number: number, .stored)) }
         appending = (appending.count + weighing.count, appending.bytes + weighing.bytes)
+        appendsInFlight += 1
         store.append(batch) { [self] verdict in
+            appendsInFlight -= 1
             appending = (appending.count - weighing.count, appending.bytes - weighing.bytes)
             if case .stored = verdict, queue.home != nil { lastBatches[guest.node] = number }
             queue.countAppend(batch, verdict, at: host.loop.now)

@@ -10,12 +10,15 @@ import Basics
 import Bytes
 import Environment
 import Metadata
+import Shares
 
 final class WorkQueue: QueueLeader {
     /// A broker that has not answered a roll call by then counts as dead.
     private static let rollCallTime = Duration.seconds(5)
     /// So many dispositions do not wait for the end of their round.
     private static let unstoredMax = 1000
+    /// As long as an append may take.
+    private static let expiryGrace = Duration.seconds(10)
 
     struct Hold {
         let mark: MessageMark
@@ -31,6 +34,16 @@ final class WorkQueue: QueueLeader {
     /// The highest priority first, and within one in the order of their turns.
     var takers: [Taker] = []
     var holds: [Int64: Hold] = [:]
+    var lastRank: Int64 = 0
+    /// The exact delivery bounds that former leaders have sent during the roll call.
+    var handovers: [NodeId: DeliveryBounds] = [:]
+    /// A consumer has room for the next message, but the delivery bounds do not cover it yet.
+    var isAwaitingReservation = false
+    private var willReleaseReservation = false
+    /// The exact delivery bounds are final, so nothing more is delivered.
+    var isHandingOver = false
+    private var hasFinishedRollCall = false
+    var appendsInFlight = 0
     /// Calls that take effect as soon as the store is open; nil for a broker that is forgotten.
     private var changes: [(node: NodeId, call: (QueueCall, Guest)?)] = []
     /// Calls that also wait for the roll call, and for each other.
@@ -51,12 +64,15 @@ final class WorkQueue: QueueLeader {
     /// Those whose letters were not stored, until the next attempt.
     var keptBurials: [Burial] = []
     var willRepeatBurials = false
+    var burialsFailingSince: Instant?
     /// Messages from here on have not had their chance yet, which those with a very short time to live get once.
     var offeredEnd: Int64
     var expiryTimer: (token: TimerToken, time: Timestamp)?
     private var lastUse: Instant
-    private var isWatchingUse = false
-    private var hadConsumer = false
+    private var nextUseCheck = Instant.distantFuture
+    /// Live brokers that have consumers of the queue and cannot be reached. The queue counts as used until these times.
+    private var unreachable: [NodeId: Instant] = [:]
+    var hadConsumer = false
     private var wasHeld = false
     private(set) var isClosed = false
 
@@ -64,7 +80,11 @@ final class WorkQueue: QueueLeader {
     init(_ queue: QueueDefinition, _ store: any QueueStore, rollCall epoch: LeaderEpoch?, _ host: AmqpHost) {
         (self.queue, self.store, self.epoch, self.host) = (queue, store, epoch, host)
         (offeredEnd, lastUse) = (store.end, host.loop.now)
-        guard let epoch else { return }
+        guard let epoch else {
+            // The declare may still wait for other brokers, and ends with a use of the queue.
+            if queue.settings.unusedMax != nil { lastUse = lastUse + host.writer.sessionTimeout }
+            return
+        }
         awaited = Set(host.mailroom.others + [host.nodeId])
         for node in awaited.sorted() { host.mailroom.send(.rollCall(queue: queue.id, epoch), to: node) }
         after(WorkQueue.rollCallTime) { $0.awaited = [] }
@@ -113,10 +133,26 @@ final class WorkQueue: QueueLeader {
         for (node, call) in exchange(&changes, with: []) {
             if let (call, guest) = call { apply(call, of: guest) } else { replace(node, by: nil) }
         }
-        guard awaited.isEmpty, !endIfUnused() else { return }
+        guard awaited.isEmpty else { return }
+        hasFinishedRollCall = true
+        if !handovers.isEmpty { for bounds in exchange(&handovers, with: [:]).values { store.reservation?.adopt(bounds) } }
+        guard !endIfUnused() else { return }
+        let formerUse = lastUse
         answerRequests()
+        // The first use of a new queue brings its expiry forward.
+        if lastUse < formerUse { host.leaders.markDue(queue.id) }
         dispatch()
         bury()
+        if takers.isEmpty { releaseReservationLater() }
+    }
+
+    /// A queue without consumers needs no reservation, and without one a crash marks no additional messages.
+    private func releaseReservationLater() {
+        guard store.reservation?.isActive ?? false, !exchange(&willReleaseReservation, with: true) else { return }
+        after(.seconds(1)) { [lastUse] queue in
+            queue.willReleaseReservation = false
+            if queue.takers.isEmpty, queue.requests.isEmpty, queue.lastUse == lastUse { queue.store.reservation?.release {} }
+        }
     }
 
     func close() {
@@ -148,35 +184,26 @@ final class WorkQueue: QueueLeader {
         takers.removeAll { $0.guest.node == node }
         if takers.count < order.count { markUsed() }
         if let (guest, attachment) = new {
-            let added = attachment.consumers.map { Taker(guest, $0, start: host.node.wallClock) }
             for (mark, consumer) in attachment.claims where former.removeValue(forKey: mark.id) != nil || store.hold(mark) {
                 holds[mark.id] = Hold(mark: mark, node: node, consumer: consumer)
             }
-            for taker in added {
-                // The active consumer stays so.
-                let wasFirst = order.first.map { $0.guest.node == node && $0.terms.id == taker.terms.id } ?? false
-                add(
-                    taker,
-                    isFirst: settings.hasOneActiveConsumer && (wasFirst || taker.heldCount > 0 && takers.first?.heldCount ?? 0 == 0)
-                )
+            for terms in attachment.consumers {
+                restore(Taker(guest, terms, start: host.node.wallClock), active: hasFinishedRollCall ? order.first : nil)
             }
             for (id, disposition) in attachment.unstored {
                 former[id] = nil
                 dispose([id], disposition, by: guest, 0)
             }
         }
+        if new == nil, host.mailroom.isOnlyUnreachable(node), takers.count < order.count || unreachable[node] != nil {
+            // `forget` is repeated while the broker stays unreachable.
+            unreachable[node] = host.loop.now + Mailroom.silenceMax * 2
+            after(Mailroom.silenceMax * 2) { queue in queue.unreachable = queue.unreachable.filter { $1 > queue.host.loop.now } }
+        } else {
+            unreachable[node] = nil
+        }
         for id in former.keys { holds[id] = nil }
         takeBack(former.values.map(\.mark).sorted { $0.id < $1.id }, wereSent: true)
-    }
-
-    /// `isFirst`: before the others of its priority.
-    func add(_ taker: Taker, isFirst: Bool = false) {
-        hadConsumer = true
-        let isByPriority = !settings.hasOneActiveConsumer || settings.kind == .quorum
-        let last = takers.lastIndex { other in
-            isByPriority && other.terms.priority != taker.terms.priority ? other.terms.priority > taker.terms.priority : !isFirst
-        }
-        takers.insert(taker, at: last.map { $0 + 1 } ?? 0)
     }
 
     private func dispose(_ ids: [Int64], _ disposition: Disposition, by guest: Guest, _ consumer: Int64) {
@@ -249,18 +276,40 @@ final class WorkQueue: QueueLeader {
     /// Deletes an auto-delete queue after its last consumer, and one with `x-expires` after that time. Returns whether the queue ends: then
     /// nothing is answered, and those who have asked find it gone.
     private func endIfUnused() -> Bool {
-        guard takers.isEmpty, !queue.isDoomed else { return queue.isDoomed }
+        guard takers.isEmpty, unreachable.isEmpty, !queue.isDoomed else { return queue.isDoomed }
         // What a channel holds after a get is a use of a quorum queue.
         if settings.kind == .quorum, exchange(&wasHeld, with: !holds.isEmpty) || wasHeld { markUsed() }
         let end = settings.unusedMax.map { lastUse + $0 } ?? .distantFuture
         let isWanted = requests.contains { if case .ask(_, .consume) = $0.call { true } else { false } }
-        if queue.declaration.isAutoDelete && hadConsumer && !isWanted || end <= host.loop.now && requests.isEmpty {
+        if queue.declaration.isAutoDelete && hadConsumer && !isWanted
+            || end <= host.loop.now && requests.isEmpty && !owesDeadLetters(expiredAt: end)
+        {
             host.writer.discard([queue])
-        } else if end < .distantFuture, !isWatchingUse {
-            isWatchingUse = true
+        } else if end < .distantFuture {
             // A policy may shorten the time.
-            after(min(max(end - host.loop.now, .milliseconds(1)), .seconds(60))) { $0.isWatchingUse = false }
+            let delay = end > host.loop.now ? min(end - host.loop.now, .seconds(60)) : .seconds(1)
+            if host.loop.now + delay < nextUseCheck || nextUseCheck <= host.loop.now {
+                nextUseCheck = host.loop.now + delay
+                after(delay) { _ in }
+            }
         }
         return queue.isDoomed
+    }
+
+    /// Whether an expired queue must first dead-letter messages. Delay queues expire shortly after their messages, and replication or an
+    /// election can reverse that order.
+    private func owesDeadLetters(expiredAt end: Instant) -> Bool {
+        guard settings.deadLetterExchange != nil else { return false }
+        // Publishing is not a use of the queue, so new messages can postpone its end only for a while.
+        let awaitsNewMessages = host.loop.now < end + WorkQueue.expiryGrace
+        if burialCount > 0 || buryingWeight > 0 || appendsInFlight > 0 && awaitsNewMessages { return true }
+        switch store.first() {
+        case .none: return false
+        case .later: return true
+        case .found(let entry):
+            guard let due = expiry(of: entry)?.milliseconds else { return false }
+            let expiresFirst = due - entry.arrival.milliseconds <= settings.unusedMax?.wholeMilliseconds ?? 0
+            return due <= host.node.wallClock.milliseconds + (awaitsNewMessages && expiresFirst ? WorkQueue.storingMilliseconds : 0)
+        }
     }
 }

@@ -1,8 +1,9 @@
 // Letters between brokers: a tag for each case, then its values in order. Numbers are varlongs, and bytes have their count before them. A
-// broker that cannot read a letter takes none of its mail, so a new case needs a new level of the feature `martlet.queues`.
+// broker that cannot read a letter takes none of its mail, so a new case may be sent only to brokers with a `ClusterFeature` for it.
 
 import Basics
 import Bytes
+import Shares
 
 struct UnreadableMail: Error {}
 
@@ -49,24 +50,35 @@ struct MailReader {
         case 7: try .caughtUp(Offset(id()))
         case 8: try .survey(number: number(), table())
         case 9: try .report(number: number(), table())
+        case 10: try .handover(queue: uuid(), bounds())
         default: throw UnreadableMail()
         }
     }
 
+    private mutating func bounds() throws -> DeliveryBounds {
+        var bounds = DeliveryBounds(end: try id())
+        bounds.reservationId = try number()
+        for _ in 0..<(try count()) { try bounds.raise(level: count(), to: id()) }
+        return bounds
+    }
+
     private mutating func call() throws -> QueueCall {
         switch try number() {
-        case 0:
-            try .attach(
-                Attachment(
-                    consumers: list { try $0.terms() }, claims: list { try ($0.mark(), $0.number()) },
-                    unstored: list { try ($0.id(), $0.disposition()) }))
+        case 0: try .attach(attachment(nil))
         case 1: try .append(number: number(), bytes(), isRepeated: number() != 0)
         case 2: try .dispose(list { try $0.id() }, consumer: number(), disposition())
         case 3: try .cancel(consumer: number())
         case 4: try .limit(consumer: number(), prefetch: count())
         case 5: try .ask(number: number(), question())
+        case 6: try .attach(attachment(epoch()))
         default: throw UnreadableMail()
         }
+    }
+
+    private mutating func attachment(_ epoch: LeaderEpoch?) throws -> Attachment {
+        try Attachment(
+            consumers: list { try $0.terms() }, claims: list { try ($0.mark(), $0.number()) },
+            unstored: list { try ($0.id(), $0.disposition()) }, deliveryEpoch: epoch)
     }
 
     private mutating func question() throws -> Question {
@@ -114,6 +126,8 @@ struct MailReader {
                     readyCount: count(), consumerCount: count(), start: id(), rejection: Answer.Rejection(rawValue: number()),
                     entry: list { try $0.entry() }.first))
         case 4: try .stored(count: Int(id()))
+        case 5: try .displaced(consumer: number())
+        case 6: try .truncated(end: id())
         default: throw UnreadableMail()
         }
     }
@@ -176,13 +190,18 @@ extension ByteWriter {
         case .caughtUp(let offset): put(7, offset.rawValue)
         case .survey(let number, let table): put(8, number, table)
         case .report(let number, let table): put(9, number, table)
+        case .handover(let queue, let bounds):
+            put(10, queue, bounds.commonEnd)
+            put(bounds.reservationId, Int64(bounds.overtakingLevels.count))
+            for level in bounds.overtakingLevels { put(Int64(level), bounds.end(of: level)) }
         }
     }
 
     private mutating func put(_ call: QueueCall) {
         switch call {
         case .attach(let attachment):
-            put(counts: 0, attachment.consumers.count)
+            if let epoch = attachment.deliveryEpoch { put(6, Int64(epoch.rawValue)) } else { put(0) }
+            put(counts: attachment.consumers.count)
             for terms in attachment.consumers { put(terms) }
             put(counts: attachment.claims.count)
             for (mark, consumer) in attachment.claims {
@@ -250,6 +269,8 @@ extension ByteWriter {
             put(answer.start, answer.rejection?.rawValue ?? 0, answer.entry == nil ? 0 : 1)
             if let entry = answer.entry { put(entry) }
         case .stored(let count): put(4, Int64(count))
+        case .displaced(let consumer): put(5, consumer)
+        case .truncated(let end): put(6, end)
         }
     }
 

@@ -2,6 +2,7 @@
 
 import Basics
 import Bytes
+import Shares
 
 enum Letter {
     /// To the leader of a queue. `term` rises each time the sender attaches: what belongs to an earlier one does not count.
@@ -11,6 +12,8 @@ enum Letter {
     /// A new leader asks every broker to attach, if its channels hold messages of the queue.
     case rollCall(queue: Uuid, LeaderEpoch)
     case present(queue: Uuid, LeaderEpoch)
+    /// A former leader's exact delivery bounds, sent before `present`. Needs `ClusterFeature.queueRecovery`.
+    case handover(queue: Uuid, DeliveryBounds)
     /// A client has read so many bytes of deliveries.
     case credit(client: UInt64, byteCount: Int)
     /// For the channel that waits for direct replies at `address`.
@@ -63,6 +66,8 @@ struct Attachment {
     var claims: [(mark: MessageMark, consumer: Int64)] = []
     /// What no leader has said to be stored.
     var unstored: [(id: Int64, Disposition)] = []
+    /// The leader epoch whose log these offsets refer to. Needs `ClusterFeature.queueRecovery`.
+    var deliveryEpoch: LeaderEpoch?
 }
 
 enum Question {
@@ -95,7 +100,7 @@ struct Answer {
 
     var readyCount = 0
     var consumerCount = 0
-    /// Where a consumer of a stream begins.
+    /// Where a consumer of a stream begins, or the rank of a consumer of a queue.
     var start: Int64 = 0
     var rejection: Rejection?
     /// What a get has found.
@@ -122,4 +127,8 @@ enum QueueEvent {
     case answer(number: Int64, Answer)
     /// So many dispositions of this term are stored, of those that must be.
     case stored(count: Int)
+    /// Another consumer has become the exclusive or active one. Needs `ClusterFeature.queueRecovery`.
+    case displaced(consumer: Int64)
+    /// Rejects an attachment with messages from this offset on, which the log has lost. Forget them, and attach again.
+    case truncated(end: Int64)
 }

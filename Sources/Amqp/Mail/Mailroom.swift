@@ -21,7 +21,7 @@ import WireProtocol
 final class Mailroom {
     /// Mail takes further letters while it is shorter.
     private static let mailBytes = 1 << 20
-    private static let silenceMax = Duration.seconds(30)
+    static let silenceMax = Duration.seconds(30)
     /// Letters that only may be sent, direct replies, are dropped while so many wait.
     private static let waitingMax = 10_000
 
@@ -56,6 +56,11 @@ final class Mailroom {
     var others: [NodeId] { image.brokers.keys.filter { $0 != host.nodeId && reaches($0) }.sorted() }
 
     func reaches(_ id: NodeId) -> Bool { id == host.nodeId || image.brokers[id].map { !$0.isFenced && $0.knowsQueues } ?? false }
+
+    func supportsQueueRecovery(_ id: NodeId) -> Bool { image.brokers[id]?.supports(.queueRecovery) ?? false }
+
+    /// Whether the last generation ended for lack of contact, although the broker was neither fenced nor restarted.
+    func isOnlyUnreachable(_ id: NodeId) -> Bool { reaches(id) && peers[id]?.generation ?? 0 > firstGeneration(with: id) }
 
     func hasRoom(for id: NodeId) -> Bool { peers[id]?.outbox.count ?? 0 < Mailroom.waitingMax }
 

@@ -140,6 +140,7 @@ extension AmqpHost {
         (sample.channels, sample.publishers) = (channels.count, channels.count { $0.published.count > 0 })
         sample.consumers = channels.reduce(0) { $0 + $1.consumers.count }
         (sample.lacksMemory, sample.lacksDisk) = (messageMemory.isExceeded, !diskAlarms.isEmpty)
+        sample.stalls = stalls
         sample.queues = table.queues.values.compactMap(leaders.length)
         return sample
     }

@@ -85,6 +85,7 @@ extension ApiCall {
     }
 
     func checkAlarms(of nodes: [NodeId]?) {
+        guard host.hasSession else { return checkService() }
         survey(["node": .bool(true)], of: nodes) { [self] reports in
             let alarms = reports.compactMap { $0["node"]?.table }.flatMap { node in
                 [("mem_alarm", "memory"), ("disk_free_alarm", "disk")].filter { node[$0.0]?.isTrue ?? false }.map {
@@ -100,7 +101,8 @@ extension ApiCall {
 
     func checkService() {
         let isServing = host.context.view.image.brokers[host.nodeId].map { !$0.isFenced && !$0.isShuttingDown } ?? false
-        respond(failure: isServing ? nil : "the broker is fenced, or stops")
+        respond(
+            failure: isServing && host.hasSession ? nil : "the broker is fenced, out of contact with the cluster, or shutting down")
     }
 
     /// The path has a port, or protocols with commas between them.

@@ -98,7 +98,9 @@ final class DelayedMessages {
 
     /// One attempt to put due messages into their queues. Those of a deleted exchange are dropped.
     func route(_ batch: RecordBatch, of id: Uuid, knownAt: Offset, then: @escaping (DelayReply) -> Void) {
-        guard !host.isClosed, host.table.endOffset >= knownAt, var reader = try? RecordReader(batch, expansionLimit: .max) else {
+        guard !host.isClosed, host.hasSession, host.table.endOffset >= knownAt,
+            var reader = try? RecordReader(batch, expansionLimit: .max)
+        else {
             return then(.again)
         }
         var copies: [Uuid: (queue: QueueDefinition, messages: [Message])] = [:]

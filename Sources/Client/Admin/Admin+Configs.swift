@@ -173,6 +173,19 @@ extension Admin {
 
     /// Returns the entries of a resource, sorted by name.
     package func describeConfigs(_ resource: ConfigResource, completion: @escaping ResultHandler<[ConfigEntry]>) {
+        guard DescribeConfigsRequest.martletTypes.contains(resource.type), case .node(let node) = resource.destination else {
+            return requestConfigs(resource, completion: completion)
+        }
+        runsKafka(node) { result in
+            switch result {
+            case .failure(let error): completion(.failure(error))
+            case .success(true): completion(.failure(.refused(.invalidRequest, "broker \(node) runs Apache Kafka")))
+            case .success(false): requestConfigs(resource, completion: completion)
+            }
+        }
+    }
+
+    private func requestConfigs(_ resource: ConfigResource, completion: @escaping ResultHandler<[ConfigEntry]>) {
         var request = DescribeConfigsRequest([(resource.type, resource.name)])
         request.includeSynonyms = true
         let code = { (response: DescribeConfigsResponse) in

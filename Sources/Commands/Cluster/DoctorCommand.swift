@@ -236,6 +236,17 @@ struct DoctorChecks {
                     text: "\(DoctorChecks.names(single)): the only copy of some partitions is on one broker",
                     remedy: "martlet cluster reassign \(single[0]) --to \(brokers) --replication-factor \(factor) --execute"))
         }
+        // Older releases left stopped brokers out when a queue was declared.
+        let queues = state.topics.filter { $0.name.hasPrefix("queue.") || $0.name.hasPrefix("queue-") }
+        let short = queues.filter { $0.partitions.contains { $0.replicas.count > 1 && $0.replicas.count < factor } }.map(\.name)
+        if let first = short.first {
+            found.append(
+                Finding(
+                    isRisk: true, kind: "few-queue-replicas",
+                    text: "\(DoctorChecks.names(short)): a queue with two replicas has no redundancy while one broker is down",
+                    remedy: "martlet cluster reassign \(first) --to \(brokers) --replication-factor \(factor) --execute, "
+                        + "then martlet topic set \(first) min.insync.replicas=2"))
+        }
         let replicas = state.topics.flatMap(\.partitions).map(\.replicas.count).max() ?? 1
         if replicas > 2, Int(setting("min.insync.replicas")) ?? 1 < 2 {
             found.append(

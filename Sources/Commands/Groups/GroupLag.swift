@@ -40,7 +40,14 @@ extension [ShareOffset] {
 
 extension Session {
     /// Returns whether the group is a share group. False for a group that does not exist.
-    func isShareGroup(_ coordinator: Confined<CoordinatorClient>) throws -> Bool { try type(of: coordinator) == "share" }
+    func isShareGroup(_ coordinator: Confined<CoordinatorClient>) throws -> Bool {
+        if let type = try type(of: coordinator) { return type == "share" }
+        // The group of a queue that only AMQP clients consume has an offset, but no member has created it.
+        let offsets: [ShareOffset]? = try? admin { admin, done in
+            coordinator.value.key.hasPrefix("queue") ? admin.shareOffsets(coordinator.value, completion: done) : done(.success([]))
+        }
+        return offsets?.isEmpty == false
+    }
 
     /// Returns the type of a group; nil if it does not exist.
     func type(of coordinator: Confined<CoordinatorClient>) throws -> String? {

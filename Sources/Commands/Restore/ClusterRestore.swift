@@ -1,6 +1,6 @@
 // `martlet cluster restore`: fills a new cluster that has the id of a lost one from the bucket alone.
 //
-// The cluster takes the bucket over in the last step. Until then its brokers write nothing there, so a restore that was interrupted can be
+// Everything that can be checked is checked before the first change. The cluster takes the bucket over in the last step. Until then its brokers write nothing there, so a restore that was interrupted can be
 // repeated, and finds the same descriptions.
 
 import Access
@@ -10,6 +10,8 @@ import Bytes
 import Client
 import CommandKit
 import Configuration
+import Log
+import Reactor
 import WireProtocol
 
 struct ClusterRestore {
@@ -17,14 +19,18 @@ struct ClusterRestore {
         name: "restore", summary: "Bring a lost cluster back from the bucket.",
         details: """
             Start new nodes with empty log directories, the settings of the bucket, and the id of the lost cluster as cluster.id; with another id
-            this command names those in the bucket. It says what comes back and what does not, and asks. The lost cluster must not run any more.
+            this command names those in the bucket. It says what comes back and what does not, and asks. The lost cluster must not run any more:
+            it loses write access to the bucket. An interrupted restore can be repeated.
             """,
         options: [
-            TopicRestore.replicasOption, TopicRestore.dryRunOption,
-            OptionSpec("--force", "Take the bucket over also if a setting or an offset is refused."), CommandSpec.yesOption,
+            TopicRestore.replicasOption, TopicRestore.settingOption, SavedHistory.option, TopicRestore.dryRunOption,
+            OptionSpec("--read-only", "For drills: never write to the bucket. The original cluster may keep running."),
+            OptionSpec("--keep-local", "Restore nothing: only take the bucket over for the data that this cluster has."),
+            OptionSpec("--force", "Go on without the topics, settings, offsets and ACLs that are refused."), CommandSpec.yesOption,
         ],
         examples: [
             ("martlet cluster restore --dry-run", "say what would come back"),
+            ("martlet cluster restore --read-only", "test the backup beside the running cluster"),
             ("martlet cluster restore -y", "restore topics, settings, access rules and the offsets of groups"),
         ], run: run)
 
@@ -32,45 +38,119 @@ struct ClusterRestore {
     private static let producerMargin: Int64 = 1_000_000_000
 
     private let saved: SavedCluster
-    private let owner: String
+    private let arguments: Arguments
+    private let history: (writers: Set<WriterId>, omitted: [String])
     private let description: JsonValue
     private var topics: [TopicRestore] = []
-    /// Topics that exist, and are not those of the bucket.
-    private var taken: [String] = []
+    /// Topics in the bucket that were deleted, or that share their name with a current one.
+    private let omitted: [String]
     private let existing: Set<String>
     private var (groups, shareGroups) = ([String: [(TopicPartition, Offset)]](), [String: [(TopicPartition, Offset)]]())
     private var failures: [String] = []
 
     private var session: Session { saved.session }
 
+    private var isReadOnly: Bool { arguments.has("--read-only") }
+    private var rules: [AccessRule] { (description["acls"]?.items ?? []).compactMap(AccessRule.init(saved:)) }
+
     @Sendable private static func run(_ arguments: Arguments) throws {
-        var restore = try ClusterRestore(SavedCluster(session: try Session(arguments, usualTimeout: .seconds(60))))
+        let isReadOnly = arguments.has("--read-only")
+        guard !isReadOnly || !arguments.has("--keep-local") else {
+            throw UsageError(description: "--read-only and --keep-local exclude each other")
+        }
+        let saved = SavedCluster(session: try Session(arguments, usualTimeout: .seconds(60)))
+        try checkOwner(saved, isReadOnly: isReadOnly)
+        if arguments.has("--keep-local") {
+            let used = try saved.session.objectIds()
+            guard try saved.topics().contains(where: { $0.id.flatMap { used[$0] } != nil }) else {
+                throw Failure(
+                    "this cluster has none of the bucket's topics, so there is nothing to keep; restore without --keep-local")
+            }
+            try TextTable.printText(
+                "This cluster keeps its data. Records that only the bucket's current owner has written are ignored,\nand its saved settings and offsets are replaced.\n"
+            )
+            guard !arguments.has("--dry-run") else { return }
+            try arguments.confirm("The current owner loses write access to the bucket. Take it over?")
+            try takeOver(saved)
+            return saved.session.printDiagnostic("the bucket belongs to this cluster now")
+        }
+        var restore = try ClusterRestore(saved, arguments)
         try TextTable.printText(restore.plan)
+        try restore.requireNoFailures()
         guard !arguments.has("--dry-run") else { return }
-        try arguments.confirm("The lost cluster must not run any more. Restore?")
-        try restore.perform(arguments)
+        try arguments.confirm(
+            isReadOnly ? "Restore, without writing to the bucket?" : "The lost cluster must not run any more. Restore?")
+        try restore.perform()
     }
 
-    private init(_ saved: SavedCluster) throws {
-        guard let owner = try saved.text("owner") else { throw try ClusterRestore.otherId(saved) }
-        let own: [ConfigEntry] = try saved.session.admin { $0.describeConfigs(.broker(nil), completion: $1) }
-        guard !own.contains(where: { $0.name == TieringConfiguration.ownerKey && splitList($0.value ?? "").contains(owner) }) else {
+    private static func checkOwner(_ saved: SavedCluster, isReadOnly: Bool) throws {
+        guard let owner = try saved.text("owner") else { throw try otherId(saved) }
+        let tokens = try saved.ownerTokens()
+        if tokens.contains(owner) {
             throw Failure(
                 "this cluster owns the bucket already, so nothing is to restore; martlet topic restore brings single topics back")
         }
-        (self.saved, self.owner, existing) = (saved, owner, Set(try saved.session.topicNames()))
-        description = try saved.list("cluster/").last.flatMap { try saved.json("cluster/\($0.name)") } ?? .null
-        let used = try saved.session.objectIds()
-        let tiered = Dictionary(try saved.topics().filter { $0.deleted == nil }.map { ($0.name, $0) }) { $1 }
+        if tokens.contains(TieringConfiguration.readOnlyOwner), !isReadOnly {
+            throw Failure(
+                "this cluster was restored with --read-only, and lacks later uploads; restore on nodes with empty log directories")
+        }
+    }
+
+    private init(_ saved: SavedCluster, _ arguments: Arguments) throws {
+        self.saved = saved
+        self.arguments = arguments
+        existing = Set(try saved.session.topicNames())
+        description = try saved.description()
+        let all = try saved.topics()
+        let tiered = ClusterRestore.current(among: all, description)
+        omitted = all.filter { tiered[$0.name]?.id != $0.id }.map(\.name)
         let others = (description["topics"]?.items ?? []).compactMap { SavedTopic($0) }.filter { tiered[$0.name] == nil }
+        let objects = try tiered.compactMapValues { try $0.id.map(saved.objects) }
+        history = try SavedHistory.choose(for: Array(objects.values), saved, arguments)
+        let used = try saved.session.objectIds()
         for topic in (tiered.values + others).sorted(by: { $0.name < $1.name }) {
-            if let id = topic.id, existing.contains(topic.name), used[id] != topic.name {
-                taken.append(topic.name)
-            } else {
-                topics.append(try TopicRestore(topic, saved))
+            try add(TopicRestore(topic, objects[topic.name] ?? SavedObjects(), of: history.writers, arguments), used)
+        }
+        guard
+            try (saved.trustedWriters() ?? []).isDisjoint(with: Set(objects.values.flatMap(\.writers)).subtracting(history.writers))
+        else {
+            throw Failure("this cluster already has records of another history; restore on nodes with empty log directories")
+        }
+        let ids = tiered.compactMapValues(\.id)
+        groups = fitted(try saved.offsets(ofShareGroups: false, in: ids))
+        shareGroups = fitted(try saved.offsets(ofShareGroups: true, in: ids))
+        if !rules.isEmpty {
+            attempt("the access rules") { _ = try $0.admin { $0.listRules(AccessFilter(), completion: $1) } as [AccessRule] }
+        }
+    }
+
+    /// The topics that the lost cluster still had, by name. A copy of the cluster may have created others with the same names.
+    private static func current(among topics: [SavedTopic], _ description: JsonValue) -> [String: SavedTopic] {
+        func ids(_ field: String) -> Set<Uuid?> { Set((description[field]?.items ?? []).map { Uuid($0.text ?? "") }) }
+        let known = ids("tiered")
+        let deleted = ids("deleted")
+        let live = topics.filter { $0.deleted == nil && !deleted.contains($0.id) }
+        return Dictionary(live.map { ($0.name, $0) }) { known.contains($0.id) ? $0 : $1 }
+    }
+
+    /// Adds a topic to the plan if it can be created, or if an interrupted restore has created it.
+    private mutating func add(_ restore: TopicRestore, _ used: [Uuid: String]) throws {
+        if let owner = restore.topic.id.flatMap({ used[$0] }) {
+            let key = TieringConfiguration.epochKey
+            let settings: [String: [ConfigEntry]] = try session.admin { $0.configs([.topic(owner)], keys: [key], completion: $1) }
+            guard settings[owner]?.first?.value.flatMap({ Int32($0) }) ?? 0 > restore.lastEpoch.rawValue else {
+                throw Failure(
+                    "this cluster has its own log of \(owner.printable), as after a return to a disk snapshot, and the bucket may continue it "
+                        + "differently. Restore on nodes with empty log directories, or keep this cluster's data with --keep-local")
             }
         }
-        (groups, shareGroups) = (fitted(try saved.offsets(ofShareGroups: false)), fitted(try saved.offsets(ofShareGroups: true)))
+        let isUsable = attempt("topic \(restore.name)") { [existing, arguments] session in
+            guard existing.contains(restore.name) else { return try restore.create(arguments, session, validateOnly: true) }
+            guard let id = restore.topic.id, used[id] != restore.name else { return }
+            throw Failure(
+                "the name is taken, perhaps because a running client has auto-created it; stop the clients and delete that topic")
+        }
+        if isUsable { topics.append(restore) }
     }
 
     private static func otherId(_ saved: SavedCluster) throws -> Failure {
@@ -99,7 +179,7 @@ struct ClusterRestore {
         func names(_ all: [String]) -> String {
             all.prefix(20).map(\.printable).joined(separator: ", ") + (all.count > 20 ? ", …" : "")
         }
-        var back = topics.filter { $0.topic.id != nil }.map(\.summary)
+        var back: [String] = []
         back.append(
             "the offsets of \(counted(groups.count, "group")) and \(counted(shareGroups.count, "share group")), as of some minutes before the loss"
         )
@@ -118,15 +198,29 @@ struct ClusterRestore {
         if case .bool(true)? = description["hasAmqp"] {
             lost.append("exchanges, bindings and policies of AMQP; martlet amqp import has them")
         }
-        if !taken.isEmpty { lost.append("topics whose names are taken now; martlet topic restore --as has them: \(names(taken))") }
-        return "Comes back:\n" + back.map { "  \($0)\n" }.joined() + "Does not come back:\n" + lost.map { "  \($0)\n" }.joined()
+        if !omitted.isEmpty { lost.append("deleted or replaced topics, which martlet topic restore lists: \(names(omitted))") }
+        return TopicRestore.plan(of: topics, alsoRestored: back, lost: lost + history.omitted)
     }
 
     // MARK: Steps
 
-    /// Goes on after a refusal, so that one setting does not keep the records away.
-    private mutating func attempt(_ what: String, _ step: (Session) throws -> Void) {
-        do { try step(session) } catch { failures.append("\(what.printable): \(error)") }
+    /// Records a failure and goes on, so that one run names all of them. Returns whether the step has succeeded.
+    @discardableResult
+    private mutating func attempt(_ what: String, _ step: (Session) throws -> Void) -> Bool {
+        do {
+            try step(session)
+            return true
+        } catch {
+            if case let line = "\(what.printable): \(error)", !failures.contains(line) { failures.append(line) }
+            return false
+        }
+    }
+
+    private func requireNoFailures() throws {
+        guard !failures.isEmpty, !arguments.has("--force") else { return }
+        throw Failure(
+            "this could not be restored:\n  " + failures.joined(separator: "\n  ")
+                + "\nThe bucket is unchanged. Run this again, replace topic settings with -c, or give these up with --force")
     }
 
     private mutating func set(_ resource: ConfigResource, _ values: [(name: String, value: String)]) {
@@ -135,11 +229,20 @@ struct ClusterRestore {
         }
     }
 
-    private mutating func perform(_ arguments: Arguments) throws {
+    private mutating func perform() throws {
+        if isReadOnly { try ClusterRestore.setOwner(TieringConfiguration.readOnlyOwner, saved) }
+        try saved.trust(history.writers)
         let firstProducer = (description["nextProducerId"]?.integer ?? 0) &+ ClusterRestore.producerMargin
         set(.broker(nil), (description["settings"]?.texts ?? []) + [(TieringConfiguration.firstProducerKey, "\(firstProducer)")])
-        for topic in topics where !existing.contains(topic.name) { try topic.create(arguments, session) }
-        for topic in topics where topic.topic.id != nil { try topic.awaitLeaders(session) }
+        for topic in exchange(&topics, with: []) {
+            let exists =
+                existing.contains(topic.name) || attempt("topic \(topic.name)") { [arguments] in try topic.create(arguments, $0) }
+            if exists { topics.append(topic) }
+            if existing.contains(topic.name), topic.topic.id != nil {
+                set(.topic(topic.name), try TopicRestore.overrides(arguments))
+            }
+        }
+        for topic in topics where topic.topic.id != nil { attempt("topic \(topic.name)", topic.awaitLeaders) }
         for (group, settings) in description["groups"]?.namedValues ?? [] { set(.group(group), settings.texts) }
         restoreOffsets()
         for quota in description["quotas"]?.items ?? [] {
@@ -147,24 +250,46 @@ struct ClusterRestore {
             let values = Dictionary((quota["values"]?.texts ?? []).map { ($0.name, Double($0.value)) }) { $1 }
             attempt("a quota") { try $0.admin { $0.alterQuotas(of: entity, values, completion: $1) } as Void }
         }
-        guard failures.isEmpty || arguments.has("--force") else {
-            throw Failure(
-                "this could not be restored:\n  " + failures.joined(separator: "\n  ")
-                    + "\nThe bucket is unchanged. Run this again, or give these up with --force")
+        try requireNoFailures()
+        // ACLs come late, because they may take permissions from the user who restores.
+        if !rules.isEmpty {
+            attempt("the access rules") { [rules] in try $0.admin { $0.createRules(rules, completion: $1) } as Void }
         }
-        let takeover = ConfigChange(TieringConfiguration.ownerKey, .set, owner)
-        try session.admin { $0.alterConfigs(.broker(nil), [takeover], completion: $1) } as Void
-        // They come last, since they may take rights from the one who restores.
-        let rules = (description["acls"]?.items ?? []).compactMap(AccessRule.init(saved:))
-        if !rules.isEmpty { attempt("the access rules") { try $0.admin { $0.createRules(rules, completion: $1) } as Void } }
-        session.printDiagnostic("restored \(counted(topics.count, "topic")); the bucket belongs to this cluster now")
+        try requireNoFailures()
+        if !isReadOnly { try ClusterRestore.takeOver(saved) }
+        let state = isReadOnly ? "this cluster never writes to the bucket" : "the bucket belongs to this cluster now"
+        session.printDiagnostic("restored \(counted(topics.count, "topic")); \(state)")
         guard failures.isEmpty else { throw Failure("this could not be restored:\n  " + failures.joined(separator: "\n  ")) }
+    }
+
+    private static func setOwner(_ value: String, _ saved: SavedCluster) throws {
+        let change = ConfigChange(TieringConfiguration.ownerKey, .append, value)
+        try saved.session.admin { $0.alterConfigs(.broker(nil), [change], completion: $1) } as Void
+    }
+
+    /// Has the brokers replace the token in the bucket, and waits for that. A former cluster that still runs may change it first.
+    private static func takeOver(_ saved: SavedCluster) throws {
+        let deadline = SystemClock().now + saved.session.timeout
+        var requested: String?
+        // Older brokers can only adopt the token.
+        let prefix = try saved.trustedWriters() == nil ? "" : TieringConfiguration.takeoverPrefix
+        do {
+            while case let owner = try saved.text("owner") ?? "", try !saved.ownerTokens().contains(owner) {
+                guard SystemClock().now < deadline else {
+                    throw Failure("the brokers cannot write to it; see martlet cluster health")
+                }
+                if exchange(&requested, with: owner) != owner { try setOwner(prefix + owner, saved) }
+                saved.session.wait(.milliseconds(100))
+            }
+        } catch {
+            throw Failure("the bucket is not taken over yet: \(error)\nRun this again, as a user with ALTER_CONFIGS on the cluster")
+        }
     }
 
     private mutating func restoreOffsets() {
         guard let first = groups.keys.first ?? shareGroups.keys.first else { return }
         let shared = session.coordinator(of: first)
-        for (isShared, all) in [(false, groups), (true, shareGroups)] {
+        for (isShared, all) in [(false, fitted(groups)), (true, fitted(shareGroups))] {
             for (group, offsets) in all.sorted(by: { $0.key < $1.key }) {
                 attempt("the offsets of group \(group)") { session in
                     let outcomes: [OffsetOutcome] = try session.admin { admin, done in

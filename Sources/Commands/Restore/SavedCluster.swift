@@ -16,25 +16,17 @@ struct SavedTopic {
     let partitionCount: Int32
     let replicaCount: Int
     let settings: [(name: String, value: String)]
+    /// The broker defaults that applied to the topic. Older releases did not save them.
+    let inherited: [(name: String, value: String)]
     let deleted: Timestamp?
 
     init?(_ value: JsonValue, id: Uuid? = nil) {
         guard let name = value["name"]?.text, let count = value["partitions"]?.integer, count > 0 else { return nil }
         (self.id, self.name, partitionCount) = (id, name, Int32(clamping: count))
         (replicaCount, settings) = (Int(value["replicas"]?.integer ?? 1), value["settings"]?.texts ?? [])
+        inherited = value["inherited"]?.texts ?? []
         deleted = value["deleted"]?.integer.map { Timestamp(milliseconds: $0) }
     }
-}
-
-/// What the objects of a topic have.
-struct SavedRecords {
-    /// Only of partitions with objects.
-    var offsets: [Int32: Range<Offset>] = [:]
-    var byteCount = 0
-    var newest = Timestamp.none
-    var lastEpoch = LeaderEpoch(0)
-
-    var count: Int64 { offsets.values.reduce(0) { $0 + ($1.upperBound - $1.lowerBound) } }
 }
 
 struct SavedCluster {
@@ -89,34 +81,53 @@ struct SavedCluster {
         }.sorted { ($0.name, $0.deleted?.milliseconds ?? .max) < ($1.name, $1.deleted?.milliseconds ?? .max) }
     }
 
-    /// A broker goes on behind the last object of the latest leader.
-    func records(of id: Uuid) throws -> SavedRecords {
-        var (records, starts, lasts) = (SavedRecords(), [Int32: Offset](), [Int32: ObjectName]())
-        for (path, size) in try list("log/\(id)/") {
-            let parts = path.split(separator: "/")
-            guard parts.count == 2, let index = Int32(parts[0]) else { continue }
-            // Marks come behind the objects of their partition. One above the objects of a later leader is of another history.
-            if let mark = StartMark(parts[1]), lasts[index].map({ $0.epoch <= mark.epoch || $0.end >= mark.offset }) ?? true {
-                starts[index] = max(starts[index] ?? mark.offset, mark.offset)
-                records.lastEpoch = max(records.lastEpoch, mark.epoch)
-            }
-            guard let name = ObjectName(parts[1]) else { continue }
-            starts[index] = starts[index] ?? name.base
-            if lasts[index].map({ ($0.epoch, $0.end) < (name.epoch, name.end) }) ?? true { lasts[index] = name }
-            (records.byteCount, records.newest) = (records.byteCount + size, max(records.newest, name.time))
-            records.lastEpoch = max(records.lastEpoch, name.epoch)
-        }
-        for (index, start) in starts { records.offsets[index] = start..<max(start, lasts[index]?.end ?? start) }
-        return records
+    func objects(of id: Uuid) throws -> SavedObjects { SavedObjects(try list("log/\(id)/")) }
+
+    private static func writers(in text: String) -> Set<WriterId> { Set(text.split(separator: ",").compactMap { WriterId($0) }) }
+
+    /// The writers whose objects this cluster reads; nil if the broker runs a release without writer IDs.
+    func trustedWriters() throws -> Set<WriterId>? {
+        let result: Result<[ConfigEntry], ClientError> = session.result { $0.describeConfigs(.bucket("writers"), completion: $1) }
+        if case .failure(.refused(.invalidRequest, _)) = result { return nil }
+        return SavedCluster.writers(in: try session.value(result).compactMap(\.value).joined())
     }
 
-    /// The offsets of consumer groups, or of share groups, by group.
-    func offsets(ofShareGroups: Bool) throws -> [String: [(TopicPartition, Offset)]] {
+    func trust(_ writers: Set<WriterId>) throws {
+        let keys = try writers.subtracting(trustedWriters() ?? writers).map { TieringConfiguration.writerPrefix + "\($0)" }.sorted()
+        for start in stride(from: 0, to: keys.count, by: 500) {
+            let changes = keys[start...].prefix(500).map { ConfigChange($0, .set, TieringConfiguration.trustedWriter) }
+            try session.admin { $0.alterConfigs(.broker(nil), changes, completion: $1) } as Void
+        }
+    }
+
+    /// The writer lists in the bucket, including outdated ones.
+    func histories() throws -> [SavedHistory] {
+        guard try trustedWriters() != nil else { return [] }
+        return try list("writers/").map { entry in
+            SavedHistory(
+                id: String(entry.name.suffix(8)), writers: SavedCluster.writers(in: try text("writers/\(entry.name)") ?? ""))
+        }
+    }
+
+    /// The latest description of the cluster.
+    func description() throws -> JsonValue { try list("cluster/").last.flatMap { try json("cluster/\($0.name)") } ?? .null }
+
+    /// The values of `martlet.remote.owner`.
+    func ownerTokens() throws -> [String] {
+        let settings: [ConfigEntry] = try session.admin { $0.describeConfigs(.broker(nil), completion: $1) }
+        return splitList(settings.first { $0.name == TieringConfiguration.ownerKey }?.value ?? "")
+    }
+
+    /// The offsets of consumer groups, or of share groups, by group. `ids` has the topics that are restored.
+    func offsets(ofShareGroups: Bool, in ids: [String: Uuid]) throws -> [String: [(TopicPartition, Offset)]] {
         var found: [String: [(TopicPartition, Offset)]] = [:]
         for entry in try list("offsets/") where entry.name.hasPrefix(ofShareGroups ? "shares-" : "groups-") {
-            for fields in (try json("offsets/\(entry.name)")?.items ?? []).map(\.items) where fields.count == 4 {
+            let rows = (try json("offsets/\(entry.name)")?.items ?? []).map(\.items)
+            let replaced = Set(
+                rows.filter { $0.count == 2 && ids[$0[0].text ?? ""] != Uuid($0[1].text ?? "") }.compactMap(\.[0].text))
+            for fields in rows where fields.count == 4 {
                 guard let group = fields[0].text, let topic = fields[1].text, let index = fields[2].integer,
-                    let offset = fields[3].integer
+                    let offset = fields[3].integer, !replaced.contains(topic)
                 else { continue }
                 found[group, default: []].append((TopicPartition(topic, Int32(clamping: index)), Offset(offset)))
             }

@@ -7,11 +7,15 @@ import Client
 import CommandKit
 import Configuration
 import Log
+import Reactor
 
 struct TopicRestore {
     static let dryRunOption = OptionSpec("--dry-run", "Only say what would come back, and what would not.")
     static let replicasOption = OptionSpec(
         "--replication-factor", "-r", value: "R", "Replicas of each partition. Default: as before, at most the number of brokers.")
+
+    static let settingOption = OptionSpec(
+        "-c", "--config", value: "KEY=VALUE", "Replace a setting of each topic whose records are restored. May be repeated.")
 
     static let spec = CommandSpec(
         name: "restore", summary: "Bring a deleted or lost topic back from the bucket.", arguments: "[TOPIC]",
@@ -21,7 +25,8 @@ struct TopicRestore {
             """,
         options: [
             OptionSpec("--id", value: "ID", "Which of several topics with this name. Default: the last one."),
-            OptionSpec("--as", value: "NAME", "Give the topic another name."), replicasOption, dryRunOption, CommandSpec.yesOption,
+            OptionSpec("--as", value: "NAME", "Give the topic another name."), replicasOption, settingOption, SavedHistory.option,
+            dryRunOption, CommandSpec.yesOption,
             CommandSpec.outputOption, CommandSpec.headersOption,
         ],
         examples: [
@@ -40,14 +45,32 @@ struct TopicRestore {
 
     let topic: SavedTopic
     let records: SavedRecords
+    /// The highest epoch of any history.
+    let lastEpoch: LeaderEpoch
+    let settings: RestoredSettings
     var name: String
 
-    init(_ topic: SavedTopic, _ saved: SavedCluster) throws {
-        (self.topic, name, records) = (topic, topic.name, try topic.id.map(saved.records) ?? SavedRecords())
+    init(_ topic: SavedTopic, _ objects: SavedObjects, of writers: Set<WriterId>, _ arguments: Arguments) throws {
+        self.topic = topic
+        name = topic.name
+        records = SavedRecords(objects, of: writers)
+        lastEpoch = objects.lastEpoch
+        let overrides = Dictionary(try TopicRestore.overrides(arguments).map { ($0.name, $0.value) }) { $1 }
+        settings = RestoredSettings(topic, oldest: records.times?.lowerBound, overrides: overrides, now: SystemClock().wallClock)
     }
 
-    var summary: String {
-        let newest = records.newest == .none ? "" : ", the newest of \(TimeExpression.text(records.newest))"
+    static func overrides(_ arguments: Arguments) throws -> [(name: String, value: String)] {
+        try arguments.all("-c").map { try SettingsOwner.topic.pair($0) }.map { ($0.name, $0.value) }
+    }
+
+    private var missing: String? {
+        guard let first = records.holes.first else { return nil }
+        return "\(name.printable): \(counted(Int(records.missingCount), "record")) whose objects are missing, first the offsets "
+            + "\(first.offsets.lowerBound)-\(first.offsets.upperBound + -1) of partition \(first.partition); readers get an error there"
+    }
+
+    private var summary: String {
+        let newest = records.times.map { ", the newest of \(TimeExpression.text($0.upperBound))" } ?? ""
         return
             "\(name.printable): \(counted(Int(topic.partitionCount), "partition")), \(counted(Int(records.count), "record"))\(newest)"
     }
@@ -66,18 +89,52 @@ struct TopicRestore {
             throw Failure(
                 "the records of \(name.printable) in the bucket belong to the topic \(owner), which exists: nothing is to restore")
         }
-        var restore = try TopicRestore(topic, saved)
+        let objects = try topic.id.map(saved.objects) ?? SavedObjects()
+        let history = try history(of: objects, used, saved, arguments)
+        var restore = try TopicRestore(topic, objects, of: history.writers, arguments)
         restore.name = arguments.value("--as") ?? name
         guard !(try saved.session.topicNames().contains(restore.name)) else {
             throw Failure("a topic \(restore.name.printable) exists; restore under another name with --as NAME")
         }
-        let lost = losses + ["the offsets of its groups: set them with martlet group reset"]
-        try TextTable.printText("Comes back:\n  \(restore.summary)\nDoes not come back:\n" + lost.map { "  \($0)\n" }.joined())
+        let lost = losses + ["the offsets of its groups: set them with martlet group reset"] + history.omitted
+        try TextTable.printText(plan(of: [restore], alsoRestored: [], lost: lost))
+        try restore.create(arguments, saved.session, validateOnly: true)
         guard !arguments.has("--dry-run") else { return }
         try arguments.confirm("Restore \(restore.name.printable)?")
+        try saved.trust(history.writers.intersection(objects.writers))
         try restore.create(arguments, saved.session)
         try restore.awaitLeaders(saved.session)
         saved.session.printDiagnostic("restored \(restore.name)")
+    }
+
+    /// A topic that this cluster has written keeps this cluster's history. Any other needs writers that the cluster does not know yet.
+    private static func history(of objects: SavedObjects, _ used: [Uuid: String], _ saved: SavedCluster, _ arguments: Arguments)
+        throws
+        -> (writers: Set<WriterId>, omitted: [String])
+    {
+        guard let trusted = try saved.trustedWriters() else { return (objects.writers, []) }
+        let ownsBucket = try saved.ownerTokens().contains(saved.text("owner") ?? "")
+        if ownsBucket, !objects.writers.isDisjoint(with: trusted) || objects.writers.isEmpty, !arguments.has("--history") {
+            return (trusted, [])
+        }
+        let history = try SavedHistory.choose(for: [objects], saved, arguments)
+        let adopted = history.writers.intersection(objects.writers).subtracting(trusted)
+        let wouldMix =
+            try !objects.writers.intersection(trusted).isSubset(of: history.writers)
+            || !adopted.isEmpty && used.keys.contains { try !saved.objects(of: $0).writers.isDisjoint(with: adopted) }
+        guard wouldMix else { return history }
+        throw Failure(
+            "another copy of this cluster wrote these records, and its objects would mix with this cluster's; "
+                + "restore them on new nodes with martlet cluster restore --read-only")
+    }
+
+    static func plan(of topics: [TopicRestore], alsoRestored: [String], lost: [String]) -> String {
+        let tiered = topics.filter { $0.topic.id != nil }
+        let sections = [
+            ("Comes back", tiered.map(\.summary) + alsoRestored), ("Does not come back", tiered.compactMap(\.missing) + lost),
+            ("Retention changes", tiered.compactMap { topic in topic.settings.warning.map { "\(topic.name.printable): \($0)" } }),
+        ]
+        return sections.filter { !$1.isEmpty }.map { title, lines in "\(title):\n" + lines.map { "  \($0)\n" }.joined() }.joined()
     }
 
     private static func list(_ topics: [SavedTopic], _ used: [Uuid: String], _ arguments: Arguments) throws {
@@ -89,7 +146,7 @@ struct TopicRestore {
         ).print(arguments)
     }
 
-    func create(_ arguments: Arguments, _ session: Session) throws {
+    func create(_ arguments: Arguments, _ session: Session, validateOnly: Bool = false) throws {
         // A stopped broker counts, so that maintenance does not permanently lower the replication factor.
         let brokers: [NodeInfo] = try session.admin { $0.describeNodes(completion: $1) }
         let cordoned: [NodeId] = session.call(within: session.timeout) { $0.cordoned(brokers.alive, completion: $1) }
@@ -98,14 +155,16 @@ struct TopicRestore {
             ?? max(1, min(topic.replicaCount, brokers.count - cordoned.count))
         var new = NewTopic(name)
         (new.partitions, new.replicationFactor) = (topic.partitionCount, Int16(clamping: replicas))
-        new.configs = topic.settings.map { ($0.name, $0.value) }
+        new.configs = settings.values.sorted(by: <).map { ($0.key, $0.value) }
         if let id = topic.id {
-            let epoch = Int64(records.lastEpoch.rawValue) + Int64(TopicRestore.epochMargin)
+            let epoch = Int64(lastEpoch.rawValue) + Int64(TopicRestore.epochMargin)
             new.configs += [(TieringConfiguration.idKey, "\(id)"), (TieringConfiguration.epochKey, "\(epoch)")]
         }
-        let outcomes: [Admin.Outcome] = try session.admin { [new] in $0.createTopics([new], completion: $1) }
+        let outcomes: [Admin.Outcome] = try session.admin { [new] in
+            $0.createTopics([new], validateOnly: validateOnly, completion: $1)
+        }
         if let error = outcomes.first?.error { throw Failure(error) }
-        if replicas < topic.replicaCount {
+        if replicas < topic.replicaCount, !validateOnly {
             session.printDiagnostic(
                 "\(name) has \(counted(replicas, "replica")), and had \(topic.replicaCount); martlet cluster reassign adds more")
         }
@@ -113,9 +172,15 @@ struct TopicRestore {
 
     /// A leader begins when it has listed its objects.
     func awaitLeaders(_ session: Session) throws {
-        let starts = (0..<topic.partitionCount).map { (TopicPartition(name, $0), OffsetSpec.start) }
+        let ends = (0..<topic.partitionCount).map { (TopicPartition(name, $0), OffsetSpec.end) }
         let found: [FoundOffset] = try session.admin {
-            $0.listOffsets(starts, readsCommitted: false, waitsForUnknown: true, completion: $1)
+            $0.listOffsets(ends, readsCommitted: false, waitsForUnknown: true, completion: $1)
+        }
+        for end in found where end.error == nil {
+            guard let expected = records.offsets[end.partition.partition]?.upperBound, end.offset < expected else { continue }
+            throw Failure(
+                "\(end.partition) ends before offset \(expected), which the bucket has: its last objects are damaged, or came after the "
+                    + "topic was created. Delete the topic, and restore it again")
         }
         guard let error = found.lazy.compactMap(\.error).first else { return }
         throw Failure("\(name) is created, and not all of its partitions have a leader yet: \(error); see martlet cluster health")

@@ -50,7 +50,8 @@ struct QueueCreation {
         options: settings.map(\.option) + [
             OptionSpec("--dead-letters", "Keep messages that are given up, in the topic dlq.queue.NAME."),
             OptionSpec(
-                "--replication-factor", "-r", value: "R", "Number of replicas. Default: the broker's default.replication.factor."),
+                "--replication-factor", "-r", value: "R",
+                "Number of replicas. Default: default.replication.factor if it is set, otherwise up to 3."),
             OptionSpec("-c", "--config", value: "KEY=VALUE", "Another setting of the topic or the group. May be repeated."),
             OptionSpec("--if-not-exists", "Do not fail if a queue exists."),
         ],

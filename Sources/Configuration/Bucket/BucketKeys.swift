@@ -37,7 +37,7 @@ let remoteStorageKeys = """
     rsm.config.storage.aws.access.key.id | ~password | | | r | works | The key for the bucket, if it comes from no other source.
     rsm.config.storage.aws.secret.access.key | ~password | | | r | works | The secret of that key.
     rsm.config.key.prefix | string | "" | | r | works | How the names of all objects begin.
-    martlet.remote.ca.file | ~string | | | r | works | The certificates in PEM that the store is checked against; AWS_CA_BUNDLE or those of the system if not set.
+    martlet.remote.ca.file | ~string | | | r | works | PEM certificates to trust for the store, in addition to the system's certificate directory. Default: AWS_CA_BUNDLE.
     martlet.remote.credentials | string | auto | auto,container,instance | r | works | The source of the key: auto for the settings, the environment, a web identity or the shared file; or the role of the container or instance.
     martlet.remote.roll.ms | long | 3600000 | 100..31536000000 | c | works | The age at which a record is in the bucket at the latest.
     martlet.remote.cache.bytes | long | 536870912 | 1.. | c | works | Disk space for records that were read from the bucket.

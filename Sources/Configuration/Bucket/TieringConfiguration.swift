@@ -12,6 +12,13 @@ package struct TieringConfiguration: Hashable, Sendable {
     package static let firstProducerKey = "martlet.remote.first.producer.id"
     /// With an id behind it, a key of the cluster: no topic has the objects of this id any more. Its value is a `Removal`.
     package static let removalPrefix = "martlet.remote.deleted."
+    /// With a writer ID behind it, a cluster setting: the objects of that writer belong to this cluster's history.
+    package static let writerPrefix = "martlet.remote.writer."
+    package static let trustedWriter = "trusted"
+    /// In `ownerKey`, with the current owner's token behind it: the brokers must replace that token at once.
+    package static let takeoverPrefix = "takeover:"
+    /// In `ownerKey`: the cluster was restored for a drill, and only reads the bucket.
+    package static let readOnlyOwner = "read-only"
 
     package enum Removal: String, Sendable {
         /// A restore can take the objects.
@@ -59,7 +66,12 @@ package struct TieringConfiguration: Hashable, Sendable {
 
     /// Whether a key of a topic or of the cluster is state that brokers keep, and no setting that could be copied.
     package static func isState(_ key: String) -> Bool {
-        [idKey, epochKey, ownerKey, firstProducerKey].contains(key) || key.hasPrefix(removalPrefix)
+        [idKey, epochKey, ownerKey, firstProducerKey].contains(key) || key.hasPrefix(removalPrefix) || key.hasPrefix(writerPrefix)
+    }
+
+    /// The writer IDs in the cluster's settings, sorted.
+    package static func writers(in settings: [String: String]) -> [String] {
+        settings.keys.filter { $0.hasPrefix(writerPrefix) }.map { String($0.dropFirst(writerPrefix.count)) }.sorted()
     }
 }
 

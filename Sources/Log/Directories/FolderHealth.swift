@@ -112,10 +112,9 @@ package final class FolderHealth: Sendable {
         return delay
     }
 
-    /// Subtracts `count` bytes from the free space. Returns false, and counts a rejection, if less than the reserve would be left.
-    package func reserveSpace(_ count: Int) -> Bool {
-        let limits = limits
-        guard limits.verdict(free: freeBytes.load(ordering: .relaxed) - count) != .refused else {
+    /// Subtracts `count` bytes from the free space. Returns false, and counts a rejection, if too little would be left for `priority`.
+    package func reserveSpace(_ count: Int, priority: SpacePriority = .producer) -> Bool {
+        guard freeBytes.load(ordering: .relaxed) - count >= priority.floor(ofReserve: reserve.load(ordering: .relaxed)) else {
             rejectedCount.add(1, ordering: .relaxed)
             return false
         }

@@ -3,9 +3,29 @@
 //     free bytes   |<-- refused -->|<--- throttled --->|<-- open
 //                  0           reserve             throttle
 //
-// The metadata log, checkpoints, indexes and deletions may use the reserve.
+// The metadata log, checkpoints, indexes and deletions may use the reserve. Appends may use a part of it if they lead to
+// deletions (`SpacePriority`).
 
 import Basics
+
+/// How much of the reserve an append may use.
+package enum SpacePriority: Sendable {
+    /// None of it.
+    case producer
+    /// Half of it: consumers must be able to join their groups, and open transactions must end before their records can be consumed.
+    case coordinator
+    /// Seven eighths of it: a queue deletes only records whose acknowledgements are stored.
+    case acknowledgement
+
+    /// The bytes that must remain free.
+    func floor(ofReserve reserve: Int) -> Int {
+        switch self {
+        case .producer: reserve
+        case .coordinator: reserve / 2
+        case .acknowledgement: reserve / 8
+        }
+    }
+}
 
 /// Limits of free space for one disk.
 package struct SpaceLimits: Hashable, Sendable {

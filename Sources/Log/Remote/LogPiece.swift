@@ -21,18 +21,23 @@ package final class LogPiece: Sendable {
         _ fileSystem: any FileSystem,
         betweenBlocks: () -> Void = {}
     ) throws(StorageError) {
-        let end = min(object.usableEnd, index + 1 < facts.pieces.count ? facts.pieces[index + 1].base : object.name.end)
+        let expectedEnd = index + 1 < facts.pieces.count ? facts.pieces[index + 1].base : object.name.end
+        let end = min(object.usableEnd, expectedEnd)
         let (base, size) = (facts.pieces[index].base, facts.range(of: index, in: object).count)
         var (tail, positions, times) = (LogTail(at: base), OffsetIndex(), TimeIndex())
         var scanner = SegmentScanner(file, offset: base, fileSize: size)
         let configuration = LogConfiguration()
-        while let batch = try scanner.next(), batch.header.baseOffset < end {
+        // No checksum covers base offsets, or notices an object that was cut after a batch.
+        var actualEnd = base
+        while let batch = try scanner.next() {
+            actualEnd = batch.header.nextOffset
+            guard batch.header.baseOffset < end else { continue }
             if scanner.position % SegmentBlocks.size < batch.header.byteCount { betweenBlocks() }
             let admission = tail.advance(batch.header, configuration, mayRoll: false)
             if let entry = admission.offsetEntry { positions.append(entry) }
             if let entry = admission.timeEntry { times.append(entry) }
         }
-        guard scanner.cause == nil, base < end, tail.segmentSize > 0 else {
+        guard scanner.cause == nil, actualEnd == expectedEnd, base < end, tail.segmentSize > 0 else {
             let reason = scanner.cause?.description ?? "the object has other offsets than its name says"
             throw .corrupt(path: path, position: facts.pieces[index].position + scanner.position, reason: reason)
         }

@@ -1,16 +1,18 @@
 // The names in the bucket. Each begins with the id of the cluster:
 //
 //     log/<id>/<partition>/<base>-<end>-<epoch>-<time>-<random>.log    whole batches, as in a .log file
-//     log/<id>/<partition>/start-<epoch>-<offset>                      empty: the log start offset, where no object begins
+//     log/<id>/<partition>/start-<epoch>-<offset>-<writer>             empty: the log start offset
 //     facts/<id>/<partition>/<base>-<end>-<epoch>-<time>-<random>      `ObjectFacts`
 //     topics/<id>, cluster/<time>, offsets/<kind>-<number>             JSON, for restores
+//     writers/<count>-<writer>                                         the writer IDs of one history, separated by commas
 //     owner                                                            a word that only this cluster knows
 //
 // Numbers have a fixed width, so a list is in the order of offsets, and has all that retention and reads need to find an object.
 
 package import Basics
+import Bytes
 
-/// An object with records. No name is used twice, and no object is changed.
+/// An object with records. A name always stands for the same batches.
 package struct ObjectName: Hashable, Sendable, CustomStringConvertible {
     package var base: Offset
     /// `base < end`.
@@ -46,24 +48,63 @@ package struct ObjectName: Hashable, Sendable, CustomStringConvertible {
     }
 }
 
+/// Identifies the broker process that has uploaded an object. A leader epoch does not identify a history, because a cluster that starts
+/// from a copy of its disks reuses the epochs of the original.
+package struct WriterId: Hashable, Sendable, CustomStringConvertible {
+    fileprivate let rawValue: UInt32
+
+    package init(random: UInt64) { rawValue = UInt32(truncatingIfNeeded: random) }
+
+    package init?(_ text: some StringProtocol) {
+        guard text.utf8.count == 8, let value = UInt32(text, radix: 16) else { return nil }
+        rawValue = value
+    }
+
+    package var description: String { padded(rawValue, 8, radix: 16) }
+}
+
+extension ObjectName {
+    /// The upper half of `random` is the writer ID, and the lower half a checksum. Nil for an object of an older release, which has
+    /// 64 random bits there.
+    package var writer: WriterId? {
+        let candidate = WriterId(random: random >> 32)
+        return random == signature(of: candidate) ? candidate : nil
+    }
+
+    package mutating func sign(as writer: WriterId) { random = signature(of: writer) }
+
+    private func signature(of writer: WriterId) -> UInt64 {
+        let id = UInt64(writer.rawValue)
+        return id << 32 | UInt64(ByteSlice(Array("\(writer)-\(base.rawValue)-\(end.rawValue)".utf8)).crc32c())
+    }
+
+    /// Sorts directly before the names of all objects that begin at `base` or later.
+    package static func listPosition(_ base: Offset) -> String { padded(base.rawValue, 20) }
+}
+
 /// A log start offset that the leader of `epoch` has recorded. In a list the last one counts.
 package struct StartMark: Hashable, Sendable, CustomStringConvertible {
     package var epoch: LeaderEpoch
     package var offset: Offset
+    /// Nil in the marks of older releases.
+    package var writer: WriterId?
 
     package init(_ offset: Offset, epoch: LeaderEpoch) { (self.epoch, self.offset) = (epoch, offset) }
 
     /// Reads the last part of a name.
     package init?(_ text: some StringProtocol) {
         let parts = text.split(separator: "-")
-        guard parts.count == 3, let epoch = Int32(parts[1]), let offset = Int64(parts[2]),
+        guard (3...4).contains(parts.count), let epoch = Int32(parts[1]), let offset = Int64(parts[2]),
             SegmentFiles.bases.contains(Offset(offset))
         else { return nil }
         self.init(Offset(offset), epoch: LeaderEpoch(epoch))
+        writer = parts.count == 4 ? WriterId(parts[3]) : nil
         guard text == description else { return nil }
     }
 
-    package var description: String { "start-\(padded(epoch.rawValue, 10))-\(padded(offset.rawValue, 20))" }
+    package var description: String {
+        "start-\(padded(epoch.rawValue, 10))-\(padded(offset.rawValue, 20))" + (writer.map { "-\($0)" } ?? "")
+    }
 
     /// What it means for a log with `epochs`. Records of later leaders stay: after an unclean election they can have lower offsets.
     package func offset(in epochs: LeaderEpochs) -> Offset {

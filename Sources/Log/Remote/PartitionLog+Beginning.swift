@@ -67,6 +67,9 @@ extension PartitionLog {
     /// Records that the log agrees with the bucket or with its leader. `removeUnseenMark` follows, on the pool.
     package func markSeen() { lacksBucket.store(false, ordering: .relaxed) }
 
+    /// Keeps the replica from leading until it has been compared with the bucket.
+    package func markUnseen() { lacksBucket.store(true, ordering: .relaxed) }
+
     /// A file that stays costs one list of the bucket after a start, if the log is still empty then.
     package func removeUnseenMark() {
         maintenanceLock.withLock { _ in

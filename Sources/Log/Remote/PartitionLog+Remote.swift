@@ -14,12 +14,14 @@ package protocol RemoteRecords: AnyObject, Sendable {
     func hasPiece(holding offset: Offset) -> Bool
     /// The first offset in `range` whose piece may have a record as late as `time`.
     func firstOffset(in range: Range<Offset>, reaching time: Timestamp) throws(StorageError) -> Offset?
-    /// The greatest timestamp of the objects with records of `range`.
+    /// The greatest timestamp of the pieces with records of `range`.
     func maxTimestamp(in range: Range<Offset>) throws(StorageError) -> Timestamp?
     /// About the time of the record at `offset`, by the names of the objects alone.
     func timestamp(near offset: Offset) throws(StorageError) -> Timestamp
     /// The first offset from `offset` on that is not known to be in the bucket.
     func uploadedEnd(from offset: Offset) -> Offset
+    /// Asks for the upload of all records below `end`, whatever their age. Returns the end that will be uploaded.
+    func flush(upTo end: Offset) -> Offset
 }
 
 extension PartitionLog {

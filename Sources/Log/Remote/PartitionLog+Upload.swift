@@ -38,6 +38,30 @@ extension PartitionLog {
         }
     }
 
+    /// Returns the first offset behind the damaged batches at the start of `offsets`, or the end of `offsets`. Only for the pool.
+    package func endOfDamage(in offsets: Range<Offset>) -> Offset {
+        func isDamaged(_ offset: Offset) -> Bool {
+            guard offset < offsets.upperBound else { return false }
+            do throws(StorageError) {
+                _ = try nextObject(of: offset..<offset + 1, pieceBytes: .max, random: 0)
+                return false
+            } catch {
+                return true
+            }
+        }
+        var damaged = offsets.lowerBound
+        var step: Int64 = 1
+        while isDamaged(damaged + step) {
+            damaged = damaged + step
+            step *= 2
+        }
+        while step > 1 {
+            step /= 2
+            if isDamaged(damaged + step) { damaged = damaged + step }
+        }
+        return damaged + 1
+    }
+
     private func object(
         of offsets: Range<Offset>, at start: Int, in index: Int, _ view: Published, _ pieceBytes: Int, _ random: UInt64
     ) throws(StorageError) -> ObjectUpload? {

@@ -217,6 +217,12 @@ package final class ControllerClient {
         driver.isActive && driver.controller.image.isUnfenced(broker)
     }
 
+    /// Whether no other controller can become active.
+    package var isOnlyVoter: Bool { driver.isActive && driver.quorum.voters.voters.count == 1 }
+
+    /// The end of the metadata that this node knows to be committed.
+    package var committedEnd: Offset { driver.publishedImage.endOffset }
+
     /// The leader of the quorum has changed. Waiting attempts start at once, those in flight to the former leader soon after.
     package func controllerChanged() {
         for (number, pending) in pendingRequests.sorted(by: { $0.key < $1.key }) where pending.leader != driver.quorum.leader {

@@ -56,7 +56,7 @@ extension BrokerHeartbeatRequest: ControllerRequest {
         let now = driver.loop.now
         let mayShutDown = driver.sessions.haveAppliedShutdown(
             of: id, otherBrokers, locallyApplied: driver.visibleEnd + -1, now: now)
-        let decision = driver.controller.processHeartbeat(self, mayShutDown: mayShutDown)
+        var decision = driver.controller.processHeartbeat(self, mayShutDown: mayShutDown)
         if !decision.reply.errorCode.isError {
             driver.sessions.recordHeartbeat(
                 id, isStopping: wantShutDown, appliedOffset: Offset(currentMetadataOffset),
@@ -64,6 +64,7 @@ extension BrokerHeartbeatRequest: ControllerRequest {
             if wantShutDown, !decision.reply.shouldShutDown, !decision.records.isEmpty {
                 driver.sessions.recordControlledShutdown(id, at: driver.nextOffset + Int64(decision.records.count - 1), now: now)
             }
+            if isSessionExpired, decision.records.isEmpty { decision.records = [VersionedRecord(.noOp(NoOpRecord()), 0)] }
             if let load { driver.recordLoad(load, of: id) }
             if driver.sessionTimer == nil { driver.scheduleSessionExpiry() }
         }
@@ -72,6 +73,7 @@ extension BrokerHeartbeatRequest: ControllerRequest {
                 result.map { response in
                     var response = response
                     response.controllerTime = driver.controllerTime
+                    response.metadataEnd = driver.publishedImage.endOffset.rawValue
                     return response
                 })
         }

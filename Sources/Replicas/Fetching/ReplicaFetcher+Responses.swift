@@ -30,7 +30,8 @@ extension ReplicaFetcher {
                 [("partition", "\(entry.replica.id)"), ("leader", "\(leader)")], atMostEvery: .seconds(30))
             backOff(id, requested.leaderEpoch)
         // The leader has not heard of its role yet.
-        case .unknownLeaderEpoch, .notLeaderOrFollower: backOff(id, requested.leaderEpoch, endsSoon: true)
+        case .unknownLeaderEpoch, .notLeaderOrFollower, .unknownTopicId, .unknownTopicOrPartition:
+            backOff(id, requested.leaderEpoch, endsSoon: true)
         default: backOff(id, requested.leaderEpoch)
         }
     }

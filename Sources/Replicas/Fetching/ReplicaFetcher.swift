@@ -44,10 +44,9 @@ final class ReplicaFetcher {
     private var timer: TimerToken?
     private var isRoundInProgress = false
     private var isClosed = false
-    /// The number of fetches that were sent, and whether the last one is in flight; that is only so while `isRoundInProgress`.
-    private var fetchCount = 0
+    /// Whether a fetch is in flight; that is only so while `isRoundInProgress`.
     private var isAwaitingResponse = false
-    /// This fetcher closes its channel to end a fetch.
+    /// The leader has been asked to end the fetch in flight.
     private var isInterrupting = false
     /// The session with the leader, and the position of each partition that the leader knows.
     /// `(sessionId == 0) == (sessionEpoch == FetchSessionEpoch.initial)`.
@@ -74,6 +73,7 @@ final class ReplicaFetcher {
         guard followed[id]?.epoch != epoch || followed[id]?.replica !== replica else { return }
         followed[id] = FollowedPartition(
             replica: replica, epoch: epoch, isThrottled: isThrottled, recordedStart: replica.log.startOffset)
+        interruptParkedFetch()
         startRound()
     }
 
@@ -102,19 +102,14 @@ final class ReplicaFetcher {
         followed[id]?.retryAt = loop.now + (endsSoon ? min(ReplicaFetcher.newLeaderDelay, settings.backoff) : settings.backoff)
     }
 
-    /// Ends the fetch in flight, unless it ends soon by itself. The leader may have parked it, and a partition that is new here would
-    /// wait for the next one, and its producers with it.
-    func interruptParkedFetch() {
-        let count = fetchCount
-        guard isAwaitingResponse else { return }
-        _ = loop.schedule(at: loop.now + ReplicaFetcher.interruptionDelay) { [weak self] in
-            guard let self, !self.isClosed, self.isAwaitingResponse, self.fetchCount == count, !self.isInterrupting else { return }
-            self.isInterrupting = true
-            self.channel?.close()
-        }
+    /// Ends the fetch in flight. The leader may have parked it, and a partition that is new here would wait for the next one, and its
+    /// producers with it. A Martlet leader responds as soon as another request arrives behind the fetch; the session stays open.
+    private func interruptParkedFetch() {
+        guard isAwaitingResponse, service.image.brokers[leader]?.supports(.queueRecovery) ?? false,
+            !exchange(&isInterrupting, with: true)
+        else { return }
+        channel?.send(MetadataRequest { $0.topics = [] }, timeout: settings.timeout) { _ in }
     }
-
-    private static let interruptionDelay: Duration = .milliseconds(20)
 
     // MARK: Rounds
 
@@ -229,12 +224,13 @@ final class ReplicaFetcher {
         if end < .distantFuture {
             request.maxWaitMs = min(request.maxWaitMs, Int32(clamping: (end - loop.now).wholeMilliseconds + 1))
         }
-        (sentPositions, fetchCount, isAwaitingResponse) = (positions, fetchCount + 1, true)
+        sentPositions = positions
+        isAwaitingResponse = true
+        isInterrupting = false
         channel.send(request, timeout: settings.timeout, idleTimeout: settings.idleTimeout) { [weak self] result in
             guard let self, !self.isClosed else { return }
             self.isAwaitingResponse = false
             switch result {
-            case .failure where exchange(&self.isInterrupting, with: false): self.loop.runNext { self.finishRound() }
             case .failure: self.retryRound()
             case .success(let response): self.handleResponse(response, positions)
             }

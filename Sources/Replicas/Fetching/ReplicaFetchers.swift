@@ -55,10 +55,6 @@ package final class ReplicaFetchers {
                 if key.isForBalance, fetchers[key]?.followed.isEmpty ?? false { fetchers.removeValue(forKey: key)?.close() }
             }
             for (index, entry) in wanted.sorted(by: { $0.key < $1.key }) {
-                // The balance moves partitions while producers write to them.
-                if former[index] != entry.key, !entry.key.isForBalance, view.image.wasMovedByBalance(TopicIdPartition(id, index)) {
-                    fetchers[entry.key]?.interruptParkedFetch()
-                }
                 fetcher(entry.key).follow(
                     TopicIdPartition(id, index), entry.replica, entry.epoch, isThrottled: entry.isThrottled)
             }

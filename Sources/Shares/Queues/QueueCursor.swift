@@ -18,6 +18,8 @@ package protocol QueueProtocol: AnyObject {
     func receive(mail: ByteSlice) -> ByteSlice
     /// Nil while it has had nothing to do.
     var sample: AmqpSample? { get }
+    /// The node is about to hand over its leaderships. `completion` runs when the state that the next leaders need is stored.
+    func prepareHandover(_ completion: @escaping () -> Void)
     /// The node stops.
     func close()
 }
@@ -99,6 +101,12 @@ package final class QueueCursor {
         guard exchange(&hasChanged, with: false) else { return }
         partition.duties?.update()
         partition.group.serveParked()
+    }
+
+    /// The bounds that the next write stores; nil if they are unknown.
+    package var deliveryBounds: DeliveryBounds? {
+        get { partition.checkpoint.deliveries }
+        set { partition.changeCheckpoint { $0.deliveries = newValue } }
     }
 
     /// Writes the changes so far. `then` learns whether they are stored.

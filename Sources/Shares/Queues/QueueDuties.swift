@@ -2,7 +2,7 @@
 // how much waits and what may be deleted (`Replication/Partition+Backlog`).
 //
 // Rule: a record may be deleted when it has been stored as done for `martlet.queue.keep.ms`, and the coordinator of the state confirms that
-// then: the group may have been reset meanwhile, and nobody tells the leader.
+// then: the group may have been reset meanwhile without the leader noticing.
 //
 // Owner: the loop of the group.
 

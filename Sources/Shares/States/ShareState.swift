@@ -2,6 +2,7 @@
 // that members have had.
 
 package import Basics
+package import Bytes
 
 /// A range of records with the same state and number of deliveries.
 package struct ShareStateBatch: Hashable, Sendable {
@@ -47,7 +48,7 @@ package enum ShareRecordState: Int8, CaseIterable, Sendable {
 }
 
 /// The stored state of one partition in one share group.
-package struct ShareState: Hashable, Sendable {
+package struct ShareState: Equatable, Sendable {
     /// The epoch of a state that the leader of its partition has begun. Those of groups are higher.
     static let firstEpoch: Int32 = 0
 
@@ -59,11 +60,24 @@ package struct ShareState: Hashable, Sendable {
     package var completeCount: Int32?
     /// In order, without overlap.
     package var batches: [ShareStateBatch]
+    /// The encoded `ShareCheckpoint`; empty if the last leader or coordinator did not maintain one.
+    package var checkpoint = ByteSlice.empty
 
     package init(stateEpoch: Int32, startOffset: Int64?, completeCount: Int32? = nil, batches: [ShareStateBatch] = []) {
         self.stateEpoch = stateEpoch
         self.startOffset = startOffset
         self.completeCount = completeCount
         self.batches = batches
+    }
+
+    /// The state says nothing about the records from this offset on.
+    var endOffset: Int64 { max(startOffset ?? 0, batches.last.map { $0.last + 1 } ?? 0) }
+
+    /// Discards the state of all records from `end` on.
+    mutating func truncate(to end: Int64) {
+        startOffset = startOffset.map { min($0, end) }
+        batches.removeAll { $0.first >= end }
+        if let index = batches.indices.last { batches[index].last = min(batches[index].last, end - 1) }
+        completeCount = Int32(clamping: batches.filter(\.state.isFinal).reduce(Int64(0)) { $0 + ($1.last - $1.first + 1) })
     }
 }

@@ -4,6 +4,7 @@
 // Owner: a loop.
 
 import Basics
+import Bytes
 import Channel
 import ClusterImage
 import Coordinators
@@ -57,12 +58,18 @@ package final class ShareStateClient {
     func read(
         _ key: SharePartitionKey, leaderEpoch: Int32, completion: @escaping (Result<ShareState, ShareStateError>) -> Void
     ) {
-        reads.send(ReadShareGroupStateRequest.PartitionData { $0.leaderEpoch = leaderEpoch }, of: key) { result in
+        let question = ReadShareGroupStateRequest.PartitionData {
+            $0.leaderEpoch = leaderEpoch
+            $0.keepsCheckpoint = true
+        }
+        reads.send(question, of: key) { result in
             completion(
                 result.map {
-                    ShareState(
+                    var state = ShareState(
                         stateEpoch: $0.stateEpoch, startOffset: $0.startOffset.ifNotNegative,
                         batches: $0.stateBatches.compactMap { ShareStateBatch($0) })
+                    state.checkpoint = $0.checkpoint
+                    return state
                 })
         }
     }
@@ -70,12 +77,15 @@ package final class ShareStateClient {
     /// Stores what a leader has changed. Writes for one partition arrive in order, one after the other. `completion` gets `.none`, or an
     /// error: `.fencedLeaderEpoch` and `.fencedStateEpoch` say that the caller's window is outdated.
     func write(
-        _ key: SharePartitionKey, _ change: ShareWrite, stateEpoch: Int32, leaderEpoch: Int32,
+        _ key: SharePartitionKey, _ change: ShareWrite, stateEpoch: Int32, leaderEpoch: Int32, checkpoint: ByteSlice,
+        truncatingAt end: Int64? = nil,
         completion: @escaping (ErrorCode) -> Void
     ) {
         let question = WriteShareGroupStateRequest.PartitionData {
             $0.stateEpoch = stateEpoch
             $0.leaderEpoch = leaderEpoch
+            $0.checkpoint = checkpoint
+            $0.truncationOffset = end ?? -1
             $0.startOffset = change.startOffset
             $0.deliveryCompleteCount = change.completeCount
             $0.stateBatches = change.batches.map { WriteShareGroupStateRequest.StateBatch($0) }

@@ -30,8 +30,10 @@ extension ShareStateCoordinator {
             // The leader of a queue has begun the state before the first member came, and may have given up records since.
             if known?.stateEpoch == ShareState.firstEpoch, startOffset == nil { return result }
             // Leaders of earlier epochs stay out.
+            var state = ShareState(stateEpoch: stateEpoch, startOffset: startOffset, completeCount: startOffset == nil ? nil : 0)
+            if startOffset != nil { state.checkpoint = ShareCheckpoint.afterReset(of: known?.checkpoint) }
             let fresh = StoredShareState(
-                ShareState(stateEpoch: stateEpoch, startOffset: startOffset, completeCount: startOffset == nil ? nil : 0),
+                state,
                 leaderEpoch: known?.leaderEpoch ?? 0, snapshotEpoch: known?.snapshotEpoch ?? -1, at: moment.wallClock)
             emit(.snapshot(key, fresh.nextSnapshot(at: moment.wallClock)), &result, moment)
         }
@@ -40,15 +42,17 @@ extension ShareStateCoordinator {
 
     /// Returns the state to a leader. A new leader epoch is stored before the response leaves, which shuts out the last leader.
     package mutating func read(
-        _ key: SharePartitionKey, leaderEpoch: Int32, topicExists: Bool, _ token: ShareStateToken, _ moment: Moment
+        _ key: SharePartitionKey, leaderEpoch: Int32, keepsCheckpoint: Bool = false, topicExists: Bool, _ token: ShareStateToken,
+        _ moment: Moment
     ) -> ShareStateResult {
         var result = ShareStateResult()
         guard let known = admit(key, leaderEpoch: leaderEpoch, stateEpoch: nil, topicExists, token, &result) else { return result }
         result.answer(token, .state(known.state))
         guard leaderEpoch > known.leaderEpoch else { return result }
-        let change = ShareStateChange(
+        var change = ShareStateChange(
             stateEpoch: known.stateEpoch, leaderEpoch: leaderEpoch, startOffset: known.startOffset,
             completeCount: known.completeCount, batches: [])
+        if keepsCheckpoint { change.checkpoint = known.checkpoint }
         emit(record(of: change, key, known, moment), &result, moment)
         return result
     }
@@ -90,9 +94,14 @@ extension ShareStateCoordinator {
         of change: ShareStateChange, _ key: SharePartitionKey, _ known: StoredShareState, _ moment: Moment
     ) -> ShareStateRecord {
         let update = known.update(with: change)
-        guard known.needsSnapshot(after: settings.updatesPerSnapshot) else { return .update(key, update) }
+        // A repeated truncation must not discard the acknowledgements that followed the first one.
+        let truncation = change.truncationOffset.flatMap {
+            change.revision > ShareCheckpoint.revision(of: known.checkpoint) ? $0 : nil
+        }
+        guard truncation != nil || known.needsSnapshot(after: settings.updatesPerSnapshot) else { return .update(key, update) }
         var whole = known
         whole.apply(update)
+        if let truncation { whole.truncate(to: truncation) }
         return .snapshot(key, whole.nextSnapshot(at: moment.wallClock))
     }
 

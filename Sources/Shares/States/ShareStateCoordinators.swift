@@ -2,6 +2,7 @@
 // its part of it.
 
 import Basics
+import Bytes
 import ClusterImage
 import Configuration
 package import Coordination
@@ -31,6 +32,8 @@ package final class ShareStateCoordinators {
 
     /// The states that each coordinator of this loop has.
     package var states: [[SharePartitionKey: StoredShareState]] { driver.cores.map(\.states) }
+
+    package var activePartitions: [Int32] { driver.activePartitions }
 
     private func prune(_ log: PartitionLog, below offset: Offset) {
         let logger = context.logger
@@ -156,13 +159,16 @@ extension InitializeShareGroupStateRequest.PartitionData: ShareStateQuestion {
 extension ReadShareGroupStateRequest.PartitionData: ShareStateQuestion {
     package func ask(
         _ core: inout ShareStateCoordinator, _ key: SharePartitionKey, topicExists: Bool, _ token: ShareStateToken, _ moment: Moment
-    ) -> ShareStateResult { core.read(key, leaderEpoch: leaderEpoch, topicExists: topicExists, token, moment) }
+    ) -> ShareStateResult {
+        core.read(key, leaderEpoch: leaderEpoch, keepsCheckpoint: keepsCheckpoint, topicExists: topicExists, token, moment)
+    }
 }
 
 extension ReadShareGroupStateResponse.PartitionResult: ShareStatePartitionResult {
     package mutating func fill(_ reply: ShareStateReply) {
         guard case .state(let state) = reply else { return }
         stateEpoch = state.stateEpoch
+        checkpoint = state.checkpoint
         startOffset = state.startOffset ?? -1
         stateBatches = state.batches.map { ReadShareGroupStateResponse.StateBatch($0) }
     }
@@ -177,9 +183,14 @@ extension WriteShareGroupStateRequest.PartitionData: ShareStateQuestion {
             let reason = "A range of records has wrong offsets or a state that is not stored."
             return .answering(token, .refused(.invalidRequest, reason: reason))
         }
-        let change = ShareStateChange(
+        guard checkpoint.count <= ShareCheckpoint.bytesMax else {
+            return .answering(token, .refused(.invalidRequest, reason: "A checkpoint may have \(ShareCheckpoint.bytesMax) bytes."))
+        }
+        var change = ShareStateChange(
             stateEpoch: stateEpoch, leaderEpoch: leaderEpoch, startOffset: startOffset.ifNotNegative,
             completeCount: deliveryCompleteCount.ifNotNegative, batches: batches)
+        change.checkpoint = checkpoint
+        change.truncationOffset = truncationOffset.ifNotNegative
         return core.write(change, key, topicExists: topicExists, token, moment)
     }
 }

@@ -1,9 +1,10 @@
 // The state of a share partition at its coordinator: the part that leaders see, and what the coordinator needs for its records.
 
 import Basics
+package import Bytes
 import WireProtocol
 
-package struct StoredShareState: Hashable, Sendable {
+package struct StoredShareState: Equatable, Sendable {
     /// The state without the ranges in `recent`.
     private var merged: ShareState
     /// The ranges of the last updates of a large state, oldest first. They are merged when there are many, or when somebody reads the state,
@@ -38,6 +39,7 @@ package struct StoredShareState: Hashable, Sendable {
     var stateEpoch: Int32 { merged.stateEpoch }
     var startOffset: Int64? { merged.startOffset }
     var completeCount: Int32? { merged.completeCount }
+    var checkpoint: ByteSlice { merged.checkpoint }
     /// The state has no more ranges than this.
     var batchCountMax: Int { merged.batches.count + 2 * recent.count }
 
@@ -53,6 +55,7 @@ package struct StoredShareState: Hashable, Sendable {
             stateEpoch: value.stateEpoch, startOffset: value.startOffset.ifNotNegative,
             completeCount: value.deliveryCompleteCount.ifNotNegative,
             batches: ShareStateMerge.merged([], value.stateBatches.compactMap { ShareStateBatch($0) }, from: nil))
+        merged.checkpoint = ByteSlice(value.checkpoint.array)
         leaderEpoch = value.leaderEpoch
         snapshotEpoch = value.snapshotEpoch
         createdMs = value.createTimestamp
@@ -66,8 +69,16 @@ package struct StoredShareState: Hashable, Sendable {
         if merged.batches.count <= ShareStateMerge.exactMax || 4 * recent.count > merged.batches.count {
             (merged, recent) = (state, [])
         }
+        // A copy, because the slice would keep a whole request or log chunk in memory.
+        if update.checkpoint != merged.checkpoint { merged.checkpoint = ByteSlice(update.checkpoint.array) }
         leaderEpoch = max(leaderEpoch, update.leaderEpoch)
         updateCount += 1
+    }
+
+    mutating func truncate(to end: Int64) {
+        merged = state
+        recent = []
+        merged.truncate(to: end)
     }
 
     /// The record with the whole state, as the next snapshot.
@@ -78,6 +89,7 @@ package struct StoredShareState: Hashable, Sendable {
             $0.leaderEpoch = leaderEpoch
             $0.startOffset = startOffset ?? -1
             $0.deliveryCompleteCount = completeCount ?? -1
+            $0.checkpoint = checkpoint
             $0.createTimestamp = createdMs
             $0.writeTimestamp = time.milliseconds
             $0.stateBatches = state.batches.map { ShareSnapshotValue.StateBatch($0) }
@@ -88,7 +100,9 @@ package struct StoredShareState: Hashable, Sendable {
     func update(with change: ShareStateChange) -> ShareUpdateValue {
         let start = max(change.startOffset ?? -1, startOffset ?? -1)
         precondition(change.leaderEpoch >= leaderEpoch, "a state takes nothing from a former leader")
+        let isLate = !change.checkpoint.isEmpty && change.revision < ShareCheckpoint.revision(of: checkpoint)
         return ShareUpdateValue {
+            $0.checkpoint = isLate ? checkpoint : change.checkpoint
             $0.snapshotEpoch = snapshotEpoch
             $0.leaderEpoch = max(leaderEpoch, change.leaderEpoch)
             $0.startOffset = start
@@ -114,6 +128,11 @@ package struct ShareStateChange: Sendable {
     package var startOffset: Int64?
     package var completeCount: Int32?
     package var batches: [ShareStateBatch]
+    package var checkpoint = ByteSlice.empty
+    /// If set, the state of all records from this offset on is discarded.
+    package var truncationOffset: Int64?
+
+    var revision: Int64 { ShareCheckpoint.revision(of: checkpoint) }
 
     package init(
         stateEpoch: Int32, leaderEpoch: Int32, startOffset: Int64?, completeCount: Int32?, batches: [ShareStateBatch]

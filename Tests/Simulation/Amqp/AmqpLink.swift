@@ -27,7 +27,7 @@ struct AmqpFields {
 enum AmqpMethod: Int {
     case start = 10_010, startOk = 10_011, tune = 10_030, tuneOk = 10_031, open = 10_040, openOk = 10_041, close = 10_050
     case openChannel = 20_010, closeChannel = 20_040
-    case declareExchange = 40_010, declareQueue = 50_010, bind = 50_020
+    case declareExchange = 40_010, declareQueue = 50_010, bind = 50_020, purge = 50_030
     case qos = 60_010, consume = 60_020, publish = 60_040, returned = 60_050, deliver = 60_060, ack = 60_080, nack = 60_120
     case selectConfirms = 85_010, selectTransactions = 90_010, commit = 90_020
 }
@@ -44,6 +44,8 @@ final class AmqpLink: TransportHandler {
     let name: String
     let broker: Machine
     private(set) var hasEnded = false
+    /// The reply code with which the broker has closed the connection or its channel.
+    private(set) var closeCode: Int?
     private let loop: VirtualLoop
     private var onEvent: ((AmqpLink, Event) -> Void)?
     private var transport: (any Transport)?
@@ -124,10 +126,11 @@ final class AmqpLink: TransportHandler {
         switch AmqpMethod(rawValue: id) {
         case .start: send(.startOk, AmqpFields().long([]).names("PLAIN").long(Array("\0guest\0guest".utf8)).names("en_US"))
         case .tune:
-            send(.tuneOk, AmqpFields().number(1, width: 2).number(8192, width: 4).number(0, width: 2))
+            send(.tuneOk, AmqpFields().number(1, width: 2).number(131_072, width: 4).number(0, width: 2))
             send(.open, AmqpFields().names("/", "").bits(0))
         case .openOk: call(.openChannel, AmqpFields().names("")) { [self] in onEvent?(self, .opened) }
         case .close, .closeChannel:
+            closeCode = AmqpLink.number(fields[0..<2])
             broker.world.addTrace("\(name) is closed: \(String(decoding: fields[3..<3 + Int(fields[2])], as: UTF8.self))")
             end()
         case .deliver:

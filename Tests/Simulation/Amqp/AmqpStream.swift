@@ -35,6 +35,8 @@ package final class AmqpStream {
             [
                 ("martlet.amqp.listeners", "AMQP://\(node):5672"), ("martlet.amqp.guest.remote", "true"),
                 ("share.coordinator.state.topic.num.partitions", "2"), ("martlet.amqp.linger.ms", "\(lingerMs)"),
+                // Waiting for fsync would also merge batches.
+                ("log.durability", "page-cache"),
             ]
         }
         cluster.internet.linkRate = 1 << 30

@@ -174,7 +174,8 @@ package final class BucketWorld {
         }
         _ = cluster.ask(DeleteTopicsRequest { ($0.topicNames, $0.timeoutMs) = ([BucketWorld.topic], 10_000) }, version: 4, at: last)
         clients.isReading = false
-        let isPurged = world.repeated { bucket.objects.keys.allSatisfy { $0.hasSuffix("/owner") || $0.contains("/cluster/") } }
+        let clusterObjects = ["/owner", "/cluster/", "/writers/"]
+        let isPurged = world.repeated { bucket.objects.keys.allSatisfy { key in clusterObjects.contains { key.contains($0) } } }
         if !isPurged { oracle.violate("the objects of the deleted topic stay") }
     }
 }

@@ -24,6 +24,7 @@ final class Machine {
     private(set) var hasHalted = false
     /// How an empty disk is formatted before the process starts; nil leaves it to the process.
     var formation: FormatOptions?
+    var loopCount = 2
     var bucket: VirtualBucket?
     /// A folder is not formatted yet, and others are.
     private var hasNewFolder = false
@@ -61,7 +62,7 @@ final class Machine {
         life = ProcessLifetime("broker-\(starts)", on: name)
         (life.wallClockJump, life.uptime) = (wallClockJump, uptime)
         let life = life
-        loops = (0..<2).map { VirtualLoop(index: $0, world: world, life: life) }
+        loops = (0..<loopCount).map { VirtualLoop(index: $0, world: world, life: life) }
         let environment = Environment(
             clock: VirtualClock(world: world, life: life), random: VirtualRandom(world: world), loops: loops, fileSystem: disk,
             network: VirtualNetwork(internet: internet, loops: loops, life: life),

@@ -11,7 +11,7 @@ final class Inode {
     /// Changes since the last sync, in order.
     private var pending: [Change] = []
     /// Wall-clock milliseconds of the last change.
-    private(set) var modified: Int64 = 0
+    fileprivate(set) var modified: Int64 = 0
     private let world: World
     private var pressure: SeededRandom
 
@@ -146,6 +146,7 @@ final class Folder {
             case .file(let inode):
                 let twin = Inode(world)
                 twin.replace(with: inode.content)
+                twin.modified = inode.modified
                 copy.nodes[name] = .file(twin)
             case .folder(let folder): copy.nodes[name] = .folder(folder.copy(in: world))
             }

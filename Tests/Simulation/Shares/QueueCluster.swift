@@ -31,7 +31,9 @@ final class QueueCluster {
     var brokers: [Machine] { Array(machines.dropFirst()) }
     /// As the controller has it.
     var image: ClusterImage? { machines[0].broker?.image }
-    var isInSync: Bool { image?.topics.values.allSatisfy { $0.partitions.values.allSatisfy { $0.inSync.count == 3 } } ?? false }
+    var isInSync: Bool {
+        image?.topics.values.allSatisfy { $0.partitions.values.allSatisfy { $0.inSync.count == $0.replicas.count } } ?? false
+    }
 
     /// Returns whether all nodes have started.
     func start() -> Bool {
@@ -52,9 +54,9 @@ final class QueueCluster {
         }
     }
 
-    /// With one partition of three replicas.
-    func create(_ name: String, _ settings: [String: String]) -> Bool {
-        var topic = CreateTopicsRequest.CreatableTopic { ($0.name, $0.numPartitions, $0.replicationFactor) = (name, 1, 3) }
+    /// With one partition.
+    func create(_ name: String, _ settings: [String: String], replicas: Int16 = 3) -> Bool {
+        var topic = CreateTopicsRequest.CreatableTopic { ($0.name, $0.numPartitions, $0.replicationFactor) = (name, 1, replicas) }
         for (key, value) in settings.sorted(by: <) + [("min.insync.replicas", "2")] {
             topic.configs.append(CreateTopicsRequest.CreatableTopicConfig { ($0.name, $0.value) = (key, value) })
         }

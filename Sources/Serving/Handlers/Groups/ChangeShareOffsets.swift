@@ -37,7 +37,7 @@ enum AlterShareOffsetsHandler {
         }
         call.shard.shares.starts.alter(starts, of: request.groupId) { code, results in
             guard code == .none else { return fail(code, call) }
-            respond(to: request, codes.merging(results) { $1 }, call)
+            call.shard.shares.announceReset(of: request.groupId) { respond(to: request, codes.merging(results) { $1 }, call) }
         }
     }
 

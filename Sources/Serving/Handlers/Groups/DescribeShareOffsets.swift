@@ -2,6 +2,7 @@
 
 import Authorization
 import Basics
+import Configuration
 import Coordinators
 import Groups
 import Replicas
@@ -29,8 +30,12 @@ enum DescribeShareOffsetsHandler {
             } then: { outcome in
                 switch outcome {
                 case .success(let known):
-                    let topics = known.compactMap { id, partitions in
+                    var topics = known.compactMap { id, partitions in
                         call.shard.view.topic(id).map { (name: $0.name, partitions: partitions) }
+                    }
+                    // AMQP consumers use the group of a queue without joining it.
+                    if topics.isEmpty, call.shard.view.topic(asked.groupId)?.configuration.queue.isQueue == true {
+                        topics = [(asked.groupId, [0])]
                     }
                     describe(asked.groupId, topics.sorted { $0.name < $1.name }, call, then: add)
                 case .failure(let error): add(failed(asked.groupId, error.code))

@@ -62,6 +62,7 @@ enum ListOffsetsHandler {
         case (-4, 8...): .localStart
         case (-5, 9...): .lastUploaded
         case (-6, 11...): .firstPending
+        case (LogEdge.flushToBucket.rawValue, 9...): .flushToBucket
         case (LogEdge.firstBeginning.rawValue, 9...): .beginning(skipsUploaded: false)
         case (LogEdge.lastBeginning.rawValue, 9...): .beginning(skipsUploaded: true)
         default: nil

@@ -1,0 +1,43 @@
+// The settings of a restored topic. A restore must not delete the records that it brings back, whatever the new brokers' defaults are
+// and however long the records have been waiting in the bucket.
+
+import Basics
+import Configuration
+
+struct RestoredSettings {
+    private static let day: Int64 = 86_400_000
+
+    private(set) var values: [String: String]
+    /// Tells the operator how retention differs from before.
+    private(set) var warning: String?
+
+    /// `oldest` is the retention time of the oldest object. `overrides` are from the command line.
+    init(_ topic: SavedTopic, oldest: Timestamp?, overrides: [String: String], now: Timestamp) {
+        values = Dictionary(topic.settings.map { ($0.name, $0.value) }) { $1 }
+        guard topic.id != nil else { return }
+        // -2 makes local retention follow the total retention, and is the default.
+        for (key, value) in topic.inherited where value != "-2" { values[key] = value }
+        values["cleanup.policy"] = values["cleanup.policy"] ?? "delete"
+        values.merge(overrides) { $1 }
+        values["retention.bytes"] = values["retention.bytes"] ?? "-1"
+        guard let retention = values["retention.ms"].flatMap(wholeNumber).map(Int64.init) else {
+            values["retention.ms"] = "-1"
+            warning = "its former retention was not saved, so it gets retention.ms=-1"
+            return
+        }
+        guard retention >= 0, let oldest, case let age = now.milliseconds - oldest.milliseconds, age > retention else { return }
+        guard overrides["retention.ms"] == nil else {
+            warning = "retention.ms=\(retention) will delete restored records, the oldest from \(TimeExpression.text(oldest))"
+            return
+        }
+        let extended = (age / RestoredSettings.day + 8) * RestoredSettings.day
+        values["retention.ms"] = "\(extended)"
+        if values["remote.log.copy.disable"].map(isTrue) ?? false {
+            values["local.retention.ms"] = "-2"
+        } else if values["local.retention.ms"] ?? "-2" == "-2" {
+            values["local.retention.ms"] = "\(retention)"
+        }
+        warning =
+            "its former retention.ms=\(retention) would delete restored records, so it gets \(extended), which keeps them another week"
+    }
+}
