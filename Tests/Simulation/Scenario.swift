@@ -41,6 +41,8 @@ package struct Scenario: Sendable {
         Scenario("amqp", standard: 2, release: 24, run: AmqpWorld.run),
         Scenario("delays", standard: 2, release: 8, run: DelayWorld.run),
         Scenario("bucket", standard: 2, release: 6, run: BucketWorld.run),
+        Scenario("queue-faults", standard: QueueFaults.count, release: 3 * QueueFaults.count, run: QueueFaults.run),
+        Scenario("combined", standard: 2, release: 8, run: CombinedScenario.run),
         Scenario("streams", standard: 5, release: 200, run: StreamsWorld.run),
         Scenario("balance", standard: 2, release: 2, run: BalanceWorld.run),
         Scenario("open-transaction", standard: 3, release: 10, run: OpenTransaction.run),

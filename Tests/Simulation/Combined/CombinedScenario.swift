@@ -1,0 +1,162 @@
+// Runs AMQP, share groups, delays, deduplication, transactions and tiered storage together, on three brokers with one to four event
+// loops and little request memory. Every fault strikes once, in an order that the seed chooses. `MessageLedger` has the safety rules;
+// in addition, every sender must make progress again after each fault.
+
+import Environment
+
+package final class CombinedScenario {
+    private enum Fault: CaseIterable {
+        case totalPowerLoss, replacedDisk, fullDisks, memoryPressure, cleanStop, stall, partition, bucketOutage
+    }
+
+    /// `solo` has one replica, and `tiered` keeps its records in the bucket.
+    private static let queues = ["orders", "payments", "tiered", "solo"]
+
+    private let cluster: QueueCluster
+    private let bucket: VirtualBucket
+    private let ledger: MessageLedger
+    private let clients: CombinedClients
+    /// With page-cache durability, a total power loss may take earlier messages.
+    private let isSynced: Bool
+
+    private var world: World { cluster.world }
+    private var anyBroker: Machine { cluster.brokers[world.number(in: 0...2)] }
+
+    private init(seed: UInt64) {
+        isSynced = seed.isMultiple(of: 2)
+        var settings = [
+            "remote.log.storage.system.enable": "true", "rsm.config.storage.s3.bucket.name": "segments",
+            "martlet.remote.roll.ms": "3000",
+            "remote.log.manager.task.retry.backoff.max.ms": "1000", "queued.max.request.bytes": "200000",
+            "transaction.abort.timed.out.transaction.cleanup.interval.ms": "2000",
+        ]
+        if !isSynced { settings["log.durability"] = "page-cache" }
+        cluster = QueueCluster(seed: seed, amqpSettings: settings)
+        bucket = VirtualBucket(cluster.world)
+        ledger = MessageLedger(cluster.world)
+        clients = CombinedClients(cluster, ledger)
+        for broker in cluster.brokers {
+            broker.bucket = bucket
+            broker.loopCount = world.number(in: 1...4)
+        }
+    }
+
+    package static func run(seed: UInt64) -> ProduceAndFetch.SimulationOutcome {
+        let scenario = CombinedScenario(seed: seed)
+        if scenario.createQueues() { scenario.run() } else { scenario.ledger.violate("the cluster has no queues") }
+        return scenario.cluster.outcome(scenario.ledger.violations)
+    }
+
+    private func createQueues() -> Bool {
+        guard cluster.start(), cluster.recover() else { return false }
+        let queue = ["martlet.queue": "true", "martlet.queue.keep.ms": "1000"]
+        let extras: [(String, [String: String])] = [
+            ("orders", ["martlet.dedup.window.ms": "3600000", "martlet.queue.keep.ms": "3600000"]), ("payments", [:]),
+            ("solo", [:]),
+            ("tiered", ["remote.storage.enable": "true", "local.retention.ms": "1"]), ("bulk0", [:]), ("bulk1", [:]),
+        ]
+        for (name, extra) in extras {
+            guard cluster.create("queue.\(name)", queue.merging(extra) { $1 }, replicas: name == "solo" ? 1 : 3) else {
+                return false
+            }
+        }
+        AmqpScript(at: anyBroker).declareDelayedExchange("later", boundTo: "orders")
+        return true
+    }
+
+    private func run() {
+        for queue in CombinedScenario.queues {
+            clients.publish(to: queue)
+            if queue == "tiered" { clients.consumeAsShareGroup(queue) } else { clients.consume(queue) }
+        }
+        clients.publish(to: "orders", exchange: "later")
+        clients.produceDuplicates(to: "orders")
+        clients.produceTransactions(to: "payments")
+        world.pass(seconds: 5)
+        // As in Apache Kafka, transactions can hang if all replicas of an unsynced log lose power.
+        for topic in isSynced ? [] : ["__transaction_state", "queue.payments"]
+        where !cluster.configure(topic, "durability", "fsync") {
+            ledger.violate("\(topic) cannot be configured")
+        }
+        world.pass(seconds: 3)
+        var faults = Fault.allCases
+        while !faults.isEmpty, ledger.violations.isEmpty {
+            let fault = faults.remove(at: world.number(in: 0...faults.count - 1))
+            world.addTrace("FAULT \(fault)")
+            inject(fault)
+            expectProgress(after: fault)
+            for broker in cluster.brokers { broker.disk.faults.mend() }
+        }
+        clients.isSending = false
+        guard ledger.violations.isEmpty else { return }
+        if !world.repeated({ ledger.missing.isEmpty }) {
+            ledger.violate("confirmed, but never delivered: \(ledger.missing.prefix(5))")
+        }
+        if !bucket.written.contains(where: { $0.hasSuffix(".log") }) { ledger.violate("nothing was uploaded") }
+    }
+
+    private func expectProgress(after fault: Fault) {
+        guard cluster.recover() else { return ledger.violate("the cluster does not recover from \(fault)") }
+        let start = world.now
+        let stuck = { self.ledger.lastConfirms.filter { $0.value <= start }.keys.sorted() }
+        if !world.repeated({ stuck().isEmpty }) { ledger.violate("no confirms after \(fault) for \(stuck())") }
+    }
+
+    // MARK: Faults
+
+    private func inject(_ fault: Fault) {
+        switch fault {
+        case .totalPowerLoss:
+            if !isSynced { ledger.excuseMessages(in: CombinedScenario.queues) }
+            cluster.cutAllPower()
+        case .replacedDisk:
+            ledger.excuseMessages(in: ["solo"])
+            cluster.replaceDisk(of: cluster.leader(of: "queue.solo") ?? anyBroker)
+        case .fullDisks: drainFullDisks()
+        case .memoryPressure: publishAcrossBrokers()
+        case .cleanStop:
+            let machine = cluster.machines[world.number(in: 0...3)]
+            machine.stop()
+            world.pass(seconds: 2)
+            machine.start()
+        case .stall: cluster.stall(anyBroker)
+        case .partition:
+            cluster.separate(anyBroker, from: cluster.machines, for: 7 * QueueCluster.second)
+            world.pass(seconds: 7)
+        case .bucketOutage:
+            bucket.outage = .unreachable
+            world.pass(seconds: 4)
+            bucket.outage = nil
+        }
+    }
+
+    /// The disks stay small until the cluster has recovered, so only consuming can free space.
+    private func drainFullDisks() {
+        let publisher = AmqpScript(at: anyBroker)
+        publisher.publish("backlog", count: 20, to: "bulk0", padding: 100_000)
+        cluster.fillDisks()
+        drain("bulk0", count: publisher.confirmed.count, "a full disk stalls consumers")
+    }
+
+    /// The publishers at each of two brokers fill its request memory with messages for the other one.
+    private func publishAcrossBrokers() {
+        let brokers = cluster.brokers
+        for side in 0...1 { _ = cluster.moveLeader(of: "queue.bulk\(side)", to: brokers[1 - side]) }
+        let publishers = (0..<12).map { AmqpScript(at: brokers[$0 % 2]) }
+        for (index, publisher) in publishers.enumerated() {
+            publisher.publish("burst\(index)-", count: 2, to: "bulk\(index % 2)", padding: 100_000, seconds: 0)
+        }
+        _ = world.run(seconds: 25) { !publishers.contains(where: \.isAwaitingConfirms) }
+        guard publishers.allSatisfy({ $0.confirmed.count == 2 }) else {
+            return ledger.violate("publishers deadlock healthy brokers")
+        }
+        for side in 0...1 { drain("bulk\(side)", count: 12, "a burst is not delivered") }
+    }
+
+    private func drain(_ queue: String, count: Int, _ problem: String) {
+        let consumer = AmqpScript(at: anyBroker).consume(queue)
+        if !consumer.awaitDeliveries(count) { ledger.violate(problem) }
+        world.pass(seconds: 1)
+        consumer.disconnect()
+    }
+}

@@ -1,0 +1,57 @@
+// The oracle of `CombinedScenario`. Every message has a unique name and ends in a queue.
+//
+// 1. A confirmed message is delivered.
+// 2. A message of an aborted transaction is never delivered.
+// 3. A message reaches an AMQP consumer without the redelivered flag at most once. This also finds duplicates from retries, from delay
+//    logs and from failed deduplication.
+//
+// A fault that is allowed to lose data excuses the messages that were sent before it, and no later one.
+
+final class MessageLedger {
+    private let world: World
+    private(set) var violations: [String] = []
+    private var queues: [String: String] = [:]
+    private var undelivered: Set<String> = []
+    private var delivered: Set<String> = []
+    private var deliveredAsNew: Set<String> = []
+    private var aborted: Set<String> = []
+    private var excused: Set<String> = []
+    /// When each sender last got a confirm.
+    private(set) var lastConfirms: [String: Int64] = [:]
+
+    init(_ world: World) { self.world = world }
+
+    var missing: [String] { undelivered.subtracting(excused).sorted() }
+
+    func violate(_ text: String) {
+        world.addTrace("VIOLATION \(text)")
+        if violations.count < 3 { violations.append(text) }
+    }
+
+    /// Returns the name of a new message.
+    func send(from sender: String, to queue: String) -> String {
+        let name = "\(sender)/\(queue)/\(queues.count)"
+        queues[name] = queue
+        lastConfirms[sender] = lastConfirms[sender] ?? 0
+        return name
+    }
+
+    func confirm(_ name: String) {
+        world.addTrace("confirmed \(name)")
+        lastConfirms[String(name.prefix { $0 != "/" })]? = world.now
+        if !delivered.contains(name) { undelivered.insert(name) }
+    }
+
+    func abort(_ name: String) { aborted.insert(name) }
+
+    func deliver(_ name: String, isNew: Bool) {
+        world.addTrace("delivered \(name)")
+        delivered.insert(name)
+        undelivered.remove(name)
+        guard !excused.contains(name) else { return }
+        if aborted.contains(name) { violate("\(name) is delivered, although its transaction was aborted") }
+        if isNew, !deliveredAsNew.insert(name).inserted { violate("\(name) is delivered twice without the redelivered flag") }
+    }
+
+    func excuseMessages(in affected: [String]) { excused.formUnion(queues.filter { affected.contains($0.value) }.keys) }
+}
