@@ -142,7 +142,7 @@ package final class QueueFaults {
         recover()
         let publisher = AmqpScript(at: leader)
         publisher.publish("new", count: 40, to: "solo")
-        world.pass(seconds: 1)
+        _ = world.run(seconds: 30) { survivor.closeCode == 320 }
         expect(survivor.closeCode == 320, "the tags of lost messages cannot acknowledge new ones")
         expect(publisher.consume("solo").awaitDeliveries(40), "all new messages arrive")
     }
