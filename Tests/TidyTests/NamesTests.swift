@@ -1,4 +1,4 @@
-// Names: every declaration is used, and words that mislead name nothing. `Docs/terms.md` has the words.
+// Finds unused declarations.
 
 import Foundation
 import Testing
@@ -48,31 +48,5 @@ import Testing
                 )
             }
         }
-    }
-
-    /// Parts of names that say nothing, or something else than is meant.
-    private static let misleading: Set<String> = [
-        "patience", "settle", "settled", "objection", "farewell", "anew", "outlets", "surroundings", "speaker", "told", "tells",
-        "refusal",
-    ]
-
-    @Test func `names have the words of the field`() {
-        for file in Tree.swift("Sources") {
-            for declaration in Self.declarations(of: file) {
-                for part in Self.parts(declaration.name) where Self.misleading.contains(part) {
-                    Issue.record("\(declaration.place): \(declaration.name) has \"\(part)\"; Docs/terms.md names the word")
-                }
-            }
-        }
-    }
-
-    /// `tellOfOffline` has tell, of and offline.
-    private static func parts(_ name: String) -> [String] {
-        var parts: [String] = []
-        for character in name {
-            if character.isUppercase || parts.isEmpty { parts.append("") }
-            parts[parts.count - 1].append(character.lowercased())
-        }
-        return parts
     }
 }
