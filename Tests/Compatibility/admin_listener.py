@@ -2,7 +2,7 @@
 import http.client
 import re
 
-from conftest import until
+from harness import until
 
 SETTING = "martlet.admin.listener=http://127.0.0.1:0"
 

@@ -7,8 +7,7 @@ import subprocess
 import tempfile
 
 import websocket
-
-from conftest import until
+from harness import until
 
 # The code of the error for a script whose page has gone.
 NO_PAGE = -32000

@@ -4,9 +4,8 @@ import subprocess
 import threading
 
 from confluent_kafka.admin import AdminClient, NewTopic
-
-from conftest import BINARY, free_port
-from test_quorum import Node
+from harness import BINARY, free_port
+from quorum_fixtures import Node
 
 
 class Link:

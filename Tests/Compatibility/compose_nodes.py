@@ -12,8 +12,7 @@ import subprocess
 import sys
 
 import yaml
-
-from conftest import until
+from harness import until
 from network import Network, enter
 
 FILES = pathlib.Path(__file__).resolve().parent / "compose"

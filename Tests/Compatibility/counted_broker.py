@@ -6,8 +6,7 @@ import struct
 import subprocess
 
 import pytest
-
-from conftest import BINARY, ROOT, Broker, until
+from harness import BINARY, ROOT, Broker, until
 
 
 class CountedBroker(Broker):

@@ -5,8 +5,7 @@ import re
 import subprocess
 
 import pytest
-
-from conftest import ROOT, run_as_root
+from harness import ROOT, run_as_root
 
 PACKAGES = ROOT / ".build/package"
 

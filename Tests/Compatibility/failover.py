@@ -4,11 +4,10 @@ import subprocess
 import threading
 import time
 
+from chaos_cluster import Cluster
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
-
-from chaos_cluster import Cluster
-from conftest import BINARY, until
+from harness import BINARY, until
 
 
 def cluster(folder, settings=()):

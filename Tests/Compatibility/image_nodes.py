@@ -9,7 +9,7 @@ import pathlib
 import subprocess
 import sys
 
-from conftest import until
+from harness import until
 from network import Network, enter
 
 # What a container has, whatever its variables are.

@@ -9,7 +9,7 @@ from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
 from aiokafka.abc import AbstractTokenProvider as AioTokens
 from aiokafka.helpers import create_ssl_context
 from confluent_kafka import Consumer, Producer
-from conftest import BINARY, Broker, free_port, until
+from harness import BINARY, Broker, free_port, until
 from kafka import KafkaConsumer, KafkaProducer
 from kafka.net.sasl.oauth import AbstractTokenProvider
 

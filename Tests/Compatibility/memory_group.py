@@ -4,7 +4,7 @@ import os
 import pathlib
 
 import pytest
-from conftest import Broker, run_as_root
+from harness import Broker, run_as_root
 
 ROOT = pathlib.Path("/sys/fs/cgroup")
 

@@ -3,10 +3,9 @@ import os
 import subprocess
 
 from confluent_kafka.admin import AdminClient, NewTopic
-
-from conftest import BINARY, go_on, pause, takes_signals, until
+from harness import BINARY, go_on, pause, takes_signals, until
 from network import Network, run
-from test_quorum import SHORT_SESSION, Node
+from quorum_fixtures import SHORT_SESSION, Node
 
 COUNT = 3
 DISK = 2 << 30

@@ -16,7 +16,7 @@ NO_TIMEOUTS = [
 
 def martlet(broker, *words, check=True, input=None):
     """Runs a command with a broker."""
-    from conftest import BINARY
+    from harness import BINARY
     done = subprocess.run([str(BINARY), *words, "-b", broker.address], capture_output=True, text=True, timeout=120, input=input)
     assert done.returncode == 0 or not check, done.stdout + done.stderr
     return done

@@ -17,7 +17,7 @@ import threading
 import time
 import urllib.parse
 
-from conftest import ROOT, free_port, until
+from harness import ROOT, free_port, until
 
 KEY, SECRET, BUCKET = "test-key", "test-secret-0123456789", "segments"
 PROGRAMS = {"seaweedfs": "weed", "minio": "minio"}

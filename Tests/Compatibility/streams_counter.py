@@ -14,7 +14,6 @@ import uuid
 import zlib
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
-
 from streams_member import FENCED_EPOCH, UNKNOWN_MEMBER, StreamsMember, word_count
 
 

@@ -6,57 +6,17 @@ import time
 
 import kafka.errors
 import pytest
+from access_fixtures import ACCESS, PASSWORDS, PLAIN, confluent_settings, guarded, run  # noqa: F401
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer
 from confluent_kafka import admin as confluent
-from conftest import BINARY, Broker, free_port, until
+from harness import BINARY, free_port, until
 from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer
 from kafka import admin as python
-
-PASSWORDS = {"admin": "top-secret", "alice": "a-secret", "bob": "b-secret"}
-PLAIN = "org.apache.kafka.common.security.plain.PlainLoginModule required " + " ".join(
-    f'user_{name}="{password}"' for name, password in PASSWORDS.items())
-ACCESS = ["authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:admin;User:ANONYMOUS"]
-
-
-def confluent_settings(address, user):
-    return {"bootstrap.servers": address, "security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.username": user,
-            "sasl.password": PASSWORDS[user]}
 
 
 def python_settings(address, user):
     return {"bootstrap_servers": address, "security_protocol": "SASL_PLAINTEXT", "sasl_mechanism": "PLAIN",
             "sasl_plain_username": user, "sasl_plain_password": PASSWORDS[user]}
-
-
-def run(address, user, *words, code=0):
-    """Runs a command as `user`, and returns what it prints; errors, too, if it is to fail."""
-    settings = {key: value for key, value in confluent_settings(address, user).items() if key != "bootstrap.servers"}
-    flags = [flag for key, value in settings.items() for flag in ("-X", f"{key}={value}")]
-    done = subprocess.run(
-        [str(BINARY), *words, "-b", address, *flags], capture_output=True, text=True, timeout=60, stdin=subprocess.DEVNULL)
-    assert done.returncode == code, done
-    return done.stdout + done.stderr if code else done.stdout
-
-
-class Guarded(Broker):
-    """A broker whose clients log in and have only the rights that rules give them. `admin` may do everything."""
-
-    def __init__(self, folder, *settings):
-        super().__init__(folder, [
-            "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT", "sasl.enabled.mechanisms=PLAIN",
-            "sasl.mechanism.inter.broker.protocol=PLAIN", f"listener.name.plaintext.plain.sasl.jaas.config={PLAIN};",
-            "group.initial.rebalance.delay.ms=0", *ACCESS, *settings])
-
-    def admin(self, *words, **options):
-        return run(self.address, "admin", *words, **options)
-
-
-@pytest.fixture
-def guarded(tmp_path):
-    broker = Guarded(tmp_path / "data", f"martlet.audit.log={tmp_path / 'audit.log'}")
-    yield broker.start()
-    if broker.is_running():
-        broker.kill()
 
 
 # The clients that manage rules

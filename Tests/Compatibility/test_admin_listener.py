@@ -6,10 +6,9 @@ import socket
 import subprocess
 
 import pytest
-
 from admin_listener import SETTING, admin_port, ask
-from conftest import BINARY, free_port, go_on, pause, until
-from test_quorum import cluster, make_node  # noqa: F401
+from harness import BINARY, free_port, go_on, pause, until
+from quorum_fixtures import cluster, make_node  # noqa: F401
 
 
 @pytest.fixture

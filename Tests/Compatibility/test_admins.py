@@ -4,18 +4,30 @@ import json
 
 import pytest
 from confluent_kafka import ElectionType, IsolationLevel, KafkaException, TopicCollection, TopicPartition
-from confluent_kafka.admin import (AclBinding, AclOperation, AclPermissionType, AdminClient, AlterConfigOpType, ConfigEntry,
-                                   ConfigResource, NewPartitions, NewTopic, OffsetSpec, ResourcePatternType, ResourceType)
+from confluent_kafka.admin import (
+    AclBinding,
+    AclOperation,
+    AclPermissionType,
+    AdminClient,
+    AlterConfigOpType,
+    ConfigEntry,
+    ConfigResource,
+    NewPartitions,
+    NewTopic,
+    OffsetSpec,
+    ResourcePatternType,
+    ResourceType,
+)
+from harness import until
 from kafka import TopicPartition as KafkaPartition
-from kafka.admin import (ConfigResource as KafkaResource, ConfigResourceType, KafkaAdminClient, NewPartitions as MorePartitions,
-                         NewTopic as KafkaTopic)
+from kafka.admin import ConfigResource as KafkaResource
+from kafka.admin import ConfigResourceType, KafkaAdminClient
+from kafka.admin import NewPartitions as MorePartitions
+from kafka.admin import NewTopic as KafkaTopic
 from kafka.protocol.admin.topics import ElectionType as KafkaElection
-
-from conftest import until
-from test_operations import healthy, martlet, node_of
-from test_quorum import cluster, live, make_node, nodes  # noqa: F401
-from test_replication import addresses, consume, described, in_sync, make, produce, three  # noqa: F401
-
+from operations_fixtures import healthy, martlet, node_of
+from quorum_fixtures import cluster, live, make_node, nodes  # noqa: F401
+from replication_fixtures import addresses, consume, described, in_sync, make, produce, three  # noqa: F401
 
 EARLIEST, LATEST = -2, -1
 

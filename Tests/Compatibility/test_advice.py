@@ -5,13 +5,12 @@ import socket
 import subprocess
 
 import pytest
-
+from access_fixtures import Guarded as Restricted
+from access_fixtures import run
 from admin_listener import SETTING, admin_port
-from conftest import BINARY
-from test_access import Guarded as Restricted
-from test_access import run
-from test_sasl import Guarded
-from test_tls import certificates, make_secured, openssl  # noqa: F401
+from harness import BINARY
+from sasl_fixtures import Guarded
+from tls_fixtures import certificates, make_secured, openssl  # noqa: F401
 
 
 def topics(address, *properties, timeout="30s"):

@@ -7,13 +7,12 @@ import subprocess
 
 import pika
 import pytest
+from access_fixtures import guarded, run  # noqa: F401
+from amqp_fixtures import amqp, channel, connect, declare, drain, make_amqp, pump  # noqa: F401
+from harness import BINARY, until
 from pika.exceptions import ChannelClosedByBroker, ConnectionClosedByBroker, ProbableAuthenticationError
-
-import test_tour
-from conftest import BINARY, until
 from share_groups import martlet
-from test_access import guarded, run  # noqa: F401
-from test_amqp import amqp, channel, connect, declare, drain, make_amqp, pump  # noqa: F401
+from tour_fixtures import run as run_example
 
 # ruff: noqa: F811
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
@@ -66,7 +65,7 @@ def test_queues_of_any_name_kind_and_virtual_host(amqp, channel):
 
 
 def test_exchanges_route_as_the_manual_says(amqp, channel, tmp_path):
-    done = test_tour.run("exchanges", tmp_path, amqp.address, tmp_path, "Docs/queues.md")
+    done = run_example("exchanges", tmp_path, amqp.address, tmp_path, "Docs/queues.md")
     message = json.loads(done.stdout.splitlines()[0])
     assert (message["key"], message["value"], message["properties"]["content_type"]) == ("eu.paid", "17", "text/plain")
     assert drain(channel, "failed") == ["17"] and "*.paid" in done.stdout

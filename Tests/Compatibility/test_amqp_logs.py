@@ -6,15 +6,14 @@ import subprocess
 
 import pika
 import pytest
-from pika.exceptions import AMQPConnectionError, ChannelClosedByBroker, ConnectionClosedByBroker, ProbableAuthenticationError
-
 import recorded
-from conftest import free_port, until
+from amqp_fixtures import amqp, channel, connect, consume, count, declare, drain, make_amqp, publish, pump  # noqa: F401
+from harness import free_port, until
+from kafka_folders_fixtures import SETTINGS
+from pika.exceptions import AMQPConnectionError, ChannelClosedByBroker, ConnectionClosedByBroker, ProbableAuthenticationError
+from queues_fixtures import counts, kcat, take
 from share_groups import martlet, share_consumer
-from test_amqp import amqp, channel, connect, consume, count, declare, drain, make_amqp, publish, pump  # noqa: F401
-from test_kafka_folders import SETTINGS
-from test_queues import counts, kcat, take
-from test_tls import certificates  # noqa: F401
+from tls_fixtures import certificates  # noqa: F401
 
 # ruff: noqa: F811
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")

@@ -4,11 +4,10 @@ import struct
 
 import pika
 import pytest
+from amqp_fixtures import amqp, channel, consume, count, declare, drain, make_amqp, method, opened, publish, pump  # noqa: F401
+from harness import until
 from pika.exceptions import ChannelClosedByBroker
-
-from conftest import until
 from share_groups import martlet
-from test_amqp import amqp, channel, consume, count, declare, drain, make_amqp, method, opened, publish, pump  # noqa: F401
 
 # ruff: noqa: F811
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")

@@ -9,11 +9,10 @@ import urllib.parse
 
 import pika
 import pytest
-from pika.exceptions import AMQPConnectionError, ChannelClosedByBroker
-
 from admin_listener import SETTING, admin_port, ask
-from conftest import BINARY, ROOT, free_port, until
+from harness import BINARY, ROOT, free_port, until
 from management import Api, request
+from pika.exceptions import AMQPConnectionError, ChannelClosedByBroker
 
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 

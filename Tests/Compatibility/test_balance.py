@@ -4,15 +4,13 @@ import subprocess
 import time
 
 import pytest
-
 from admin_listener import admin_port, ask
 from confluent_kafka import Producer
-
-from conftest import BINARY, FULL, free_port, until
+from harness import BINARY, FULL, free_port, until
 from history import Writer
-from test_operations import check, martlet
-from test_quorum import cluster, live, make_node  # noqa: F401
-from test_replication import addresses, consume, make
+from operations_fixtures import check, martlet
+from quorum_fixtures import cluster, live, make_node  # noqa: F401
+from replication_fixtures import addresses, consume, make
 
 PARTITIONS = 24
 # Records of 1,000 bytes in each partition, and bytes a second.

@@ -8,10 +8,8 @@ import time
 
 import pytest
 from admin_listener import admin_port, ask
-from conftest import BINARY, until
-from share_groups import martlet
-from stores import KEY, SECRET, FaultyStore
-from test_bucket import (  # noqa: F401
+from bucket_faults_fixtures import fill, health
+from bucket_fixtures import (  # noqa: F401
     create,
     key,
     leave_disk,
@@ -26,19 +24,11 @@ from test_bucket import (  # noqa: F401
     send,
     store,
 )
+from harness import BINARY, until
+from share_groups import martlet
+from stores import KEY, SECRET, FaultyStore
 
 # ruff: noqa: F811
-
-
-def health(node):
-    done = martlet(node, "cluster", "health", check=False)
-    return done.stdout + done.stderr
-
-
-def fill(node, count=400):
-    create(node, "t")
-    send(node, "t", range(count))
-    leave_disk(node, "t")
 
 
 def test_a_node_serves_what_it_has_while_the_bucket_is_away(node, store):

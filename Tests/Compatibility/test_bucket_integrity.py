@@ -2,11 +2,11 @@
 import time
 
 import pytest
-from conftest import free_port, until
+from bucket_faults_fixtures import fill, health
+from bucket_fixtures import QUICK, create, key, leave_disk, make_tiered, node, offset, read, restart, send, store  # noqa: F401
+from harness import free_port, until
+from quorum_fixtures import cluster, make_node  # noqa: F401
 from share_groups import martlet
-from test_bucket import QUICK, create, key, leave_disk, make_tiered, node, offset, read, restart, send, store  # noqa: F401
-from test_bucket_faults import fill, health
-from test_quorum import cluster, make_node  # noqa: F401
 
 # ruff: noqa: F811
 

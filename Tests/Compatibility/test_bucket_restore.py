@@ -7,12 +7,12 @@ import subprocess
 import time
 
 import pytest
+from bucket_faults_fixtures import fill, health
+from bucket_fixtures import commit, create, key, leave_disk, make_tiered, node, offset, read, restart, send, store  # noqa: F401
 from confluent_kafka import Consumer, TopicPartition
 from confluent_kafka.admin import AclBinding, AdminClient, ConfigResource
-from conftest import go_on, pause, until
+from harness import go_on, pause, until
 from share_groups import martlet
-from test_bucket import commit, create, key, leave_disk, make_tiered, node, offset, read, restart, send, store  # noqa: F401
-from test_bucket_faults import fill, health
 
 # ruff: noqa: F811
 

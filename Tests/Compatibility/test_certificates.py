@@ -8,19 +8,9 @@ import subprocess
 
 import pytest
 from admin_listener import SETTING, admin_port, ask
-from conftest import BINARY, until
-from test_tls import PASSWORD, certificates, make_secured, openssl, starts  # noqa: F401
-
-
-def sign(folder, certificates, name, subject, names="DNS:localhost,IP:127.0.0.1", days=30):  # noqa: F811
-    """A certificate of the authority with its key, as one file."""
-    openssl(folder, "req", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-utf8", "-subj", subject,
-            "-addext", f"subjectAltName={names}", "-keyout", f"{name}.key", "-out", f"{name}.csr")
-    openssl(folder, "x509", "-req", "-in", f"{name}.csr", "-CA", certificates / "ca.pem", "-CAkey", certificates / "ca.key",
-            "-copy_extensions", "copy", "-days", days, "-out", f"{name}.crt")
-    file = folder / f"{name}.pem"
-    file.write_text((folder / f"{name}.crt").read_text() + (folder / f"{name}.key").read_text())
-    return file
+from certificates_fixtures import sign
+from harness import BINARY, until
+from tls_fixtures import PASSWORD, certificates, make_secured, openssl, starts  # noqa: F401
 
 
 def served(broker):

@@ -3,7 +3,7 @@ import resource
 import socket
 import struct
 
-from conftest import FULL
+from harness import FULL
 
 COUNT = 10_000 if FULL else 2_000
 API_VERSIONS = struct.pack(">ihhih", 14, 18, 0, 7, 4) + b"idle"

@@ -1,5 +1,4 @@
 """The console, as people use it in a browser, and what keeps others out of it."""
-import http.client
 import json
 import os
 import re
@@ -13,47 +12,12 @@ import urllib.parse
 import pytest
 from admin_listener import SETTING, admin_port, ask
 from browser import Browser
-from conftest import BINARY, FULL, until
 from confluent_kafka import AcknowledgeType, Consumer, Producer, TopicPartition
+from console_fixtures import MARKUP, browser, guarded, log_in, port, post, record, run, shop  # noqa: F401
+from harness import BINARY, FULL, until
 from share_groups import SETTINGS as SHARE_SETTINGS
 from share_groups import produce, share_consumer
-from test_access import Guarded
-from test_tls import certificates, make_secured  # noqa: F401
-
-MARKUP = "<img src=x onerror=window.isBroken=1>\"'&<script>window.isBroken=1</script>"
-
-
-def run(broker, *words, check=True, **options):
-    done = subprocess.run([str(BINARY), *words, "-b", broker.address], capture_output=True, text=True, timeout=120, **options)
-    assert done.returncode == 0 or not check, done
-    return done.stdout
-
-
-def record(value, key=None, **headers):
-    return json.dumps({"key": key, "value": value, "headers": [{"key": name, "value": text} for name, text in headers.items()]})
-
-
-@pytest.fixture
-def shop(make_broker):
-    """A broker with orders, a group that is behind, and a dead letter."""
-    broker = make_broker(SETTING, "group.initial.rebalance.delay.ms=0")
-    broker.console = f"http://127.0.0.1:{admin_port(broker)}/console/"
-    run(broker, "topic", "create", "orders", "--partitions", "3")
-    run(broker, "topic", "create", "orders.dlq")
-    lines = [record(f"order {number}", key=f"customer-{number % 7}", trace=f"{number:05}") for number in range(1000)]
-    run(broker, "produce", "orders", "--input", "json", input="\n".join(lines))
-    run(broker, "produce", "orders.dlq", "--input", "json", input=record(
-        "order 7", "customer-0", **{"__dlq.errors.topic": "orders", "__dlq.errors.message": "no price", "trace": "00007"}))
-    run(broker, "consume", "orders", "-g", "billing", "--from-beginning", "-n", "100", "-q")
-    return broker
-
-
-@pytest.fixture
-def browser():
-    browser = Browser()
-    yield browser
-    browser.close()
-
+from tls_fixtures import certificates, make_secured  # noqa: F401
 
 # What people do, at the keyboard alone
 
@@ -585,28 +549,6 @@ def test_names_and_records_like_markup_stay_text(shop, browser):
 
 # Who may come in
 
-def port(broker):
-    """A broker listens a moment before its console is there."""
-    number = admin_port(broker)
-    if getattr(broker, "console_port", None) != number:
-        until(lambda: b"The node opens its logs" not in ask(number, "/console/")[2])
-        broker.console_port = number
-    return number
-
-
-def post(broker, screen, /, headers=None, cookie=None, **form):
-    """Sends a form as a browser does from a page of the console."""
-    connection = http.client.HTTPConnection("127.0.0.1", port(broker), timeout=60)
-    own = {"Cookie": cookie} if cookie else {}
-    connection.request("GET", "/console/new-topic", headers=own)
-    found = re.search(r'name="token" value="([^"]+)"', connection.getresponse().read().decode())
-    body = urllib.parse.urlencode({"token": found[1] if found else "", **form})
-    origin = {"Sec-Fetch-Site": "same-origin"} if headers is None else headers
-    connection = http.client.HTTPConnection("127.0.0.1", port(broker), timeout=60)
-    connection.request("POST", f"/console/{screen}", body, {"Content-Type": "application/x-www-form-urlencoded", **own, **origin})
-    response = connection.getresponse()
-    return response.status, response.headers, response.read().decode()
-
 
 def test_a_form_of_another_origin_is_refused(shop):
     for headers in [{"Sec-Fetch-Site": "cross-site"}, {"Sec-Fetch-Site": "same-site"}, {"Origin": "http://elsewhere.example"}, {}]:
@@ -644,19 +586,6 @@ def test_forms_work_by_plain_http_from_another_machine(make_broker):
         assert "typed-elsewhere" in browser.text() and "another web site" not in browser.text()
     finally:
         browser.close()
-
-
-@pytest.fixture
-def guarded(tmp_path):
-    broker = Guarded(tmp_path / "data", SETTING)
-    yield broker.start()
-    if broker.is_running():
-        broker.kill()
-
-
-def log_in(broker, user, password, headers=None):
-    status, found, text = post(broker, "login", headers, user=user, password=password, next="topics")
-    return status, found, text, (found["Set-Cookie"] or "").split(";")[0]
 
 
 def test_people_log_in_and_have_their_own_rights_alone(guarded):

@@ -6,12 +6,12 @@ import urllib.parse
 
 import pytest
 from admin_listener import SETTING, ask
-from conftest import until
+from amqp_fixtures import connect, count, drain, make_amqp, publish, pump  # noqa: F401
+from console_fixtures import MARKUP, browser, guarded, log_in, port, post, run  # noqa: F401
+from console_pages_fixtures import page, rows
+from harness import until
 from pika.exceptions import ConnectionClosedByBroker
 from pika.spec import Queue
-from test_amqp import connect, count, drain, make_amqp, publish, pump  # noqa: F401
-from test_console import MARKUP, browser, guarded, log_in, port, post, run  # noqa: F401
-from test_console_pages import page, rows
 
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 

@@ -6,19 +6,12 @@ import struct
 
 import pytest
 from admin_listener import SETTING, ask
-from conftest import free_port, until
 from confluent_kafka import Consumer, Producer, TopicPartition
+from console_fixtures import browser, guarded, log_in, port, post, run, shop  # noqa: F401
+from console_pages_fixtures import page, rows
+from harness import free_port, until
+from quorum_fixtures import cluster, live, make_node  # noqa: F401
 from raw_client import RawClient
-from test_console import browser, guarded, log_in, port, post, run, shop  # noqa: F401
-from test_quorum import cluster, live, make_node  # noqa: F401
-
-
-def page(broker, screen, **headers):
-    return ask(port(broker), f"/console/{screen}", headers)[2].decode()
-
-
-def rows(text):
-    return text.count("<tr>") - text.count("<thead>")
 
 
 def setting(broker, screen, key):

@@ -1,16 +1,15 @@
 """What one produced batch, one fetch and one heartbeat cost the broker: instructions, system calls and copied bytes. They are
 counted, not timed, so that a busy machine changes nothing, and each has a bound: nobody makes these paths dearer unseen."""
 import gzip
-import socket
 import struct
 import subprocess
 import time
 
 import pytest
-
-from conftest import BINARY, ROOT, go_on, pause, until
+from cost_fixtures import Peer, array, data, text
 from counted_broker import CountedBroker
 from crc32c import crc32c
+from harness import BINARY, ROOT, go_on, pause, until
 
 pytestmark = pytest.mark.production_build
 
@@ -20,41 +19,6 @@ BOUNDS = {
     "produce and waiting fetch": (51_200, 9, 2_500)}
 PARTS = 14
 ROUNDS = 25
-
-
-def text(value):
-    return struct.pack(">h", len(value)) + value.encode()
-
-
-def array(*items):
-    return struct.pack(">i", len(items)) + b"".join(items)
-
-
-def data(value):
-    return struct.pack(">i", len(value)) + value
-
-
-class Peer:
-    """A connection that sends one request after the other."""
-
-    def __init__(self, port):
-        self.socket = socket.create_connection(("127.0.0.1", port), timeout=120)
-        self.stream = self.socket.makefile("rb")
-
-    def send(self, key, version, body):
-        self.socket.sendall(data(struct.pack(">hhi", key, version, 7) + text("cost") + body))
-
-    def send_flexible(self, key, version, body):
-        """For versions with compact lengths."""
-        self.socket.sendall(data(struct.pack(">hhi", key, version, 7) + text("cost") + b"\0" + body))
-
-    def answer(self):
-        size, = struct.unpack(">i", self.stream.read(4))
-        return self.stream.read(size)[4:]
-
-    def ask(self, key, version, body):
-        self.send(key, version, body)
-        return self.answer()
 
 
 class Member(Peer):

@@ -1,18 +1,13 @@
 """A log that is damaged below what was synced: it is quarantined, everybody sees that, and repair brings it back."""
 import json
-import subprocess
 
 import pytest
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
-
-from conftest import BINARY, until
+from damage_fixtures import martlet
+from harness import until
 
 TOPICS = 15
-
-
-def martlet(*words):
-    return subprocess.run([str(BINARY), *words], capture_output=True, text=True, timeout=60)
 
 
 def fill(address, topic, count):

@@ -9,15 +9,15 @@ import time
 
 import confluent_kafka
 import confluent_kafka.admin
+import data_files
 import kafka
 import pytest
-from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource, ResourceType
-
-import data_files
 import recorded
 from clients import CLIENTS, CODECS, KcatClient, record
-from conftest import BINARY, until
-from test_kafka_folders import SETTINGS as KAFKA_SETTINGS, header_pairs, open_once, plain, read_partition
+from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource, ResourceType
+from harness import BINARY, until
+from kafka_folders_fixtures import SETTINGS as KAFKA_SETTINGS
+from kafka_folders_fixtures import header_pairs, open_once, plain, read_partition
 
 DUMPED = {"log", "index", "timeindex", "txnindex", "snapshot"}
 METADATA = "__cluster_metadata"

@@ -9,17 +9,18 @@ import time
 import pika
 import pytest
 from admin_listener import SETTING, admin_port, ask
+from amqp_cluster_fixtures import AmqpCluster
+from amqp_fixtures import amqp, channel, connect, declare, drain, make_amqp  # noqa: F401
 from confluent_kafka import KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, OffsetSpec
-from conftest import until
+from console_fixtures import post
+from console_pages_fixtures import page
+from delays_fixtures import waiting
+from harness import until
 from pika.exceptions import ChannelClosedByBroker
+from queues_fixtures import counts, kcat, lines, take
 from share_groups import SETTINGS, martlet, share_consumer
-from test_amqp import amqp, channel, connect, declare, drain, make_amqp  # noqa: F401
-from test_amqp_cluster import AmqpCluster
-from test_console import post
-from test_console_pages import page
-from test_queues import counts, kcat, lines, take
-from test_tour import run
+from tour_fixtures import run
 
 # ruff: noqa: F811
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
@@ -52,11 +53,6 @@ def values(node, topic):
 
 def read_all(node, topic, count):
     return until(lambda: len(found := read(node, topic)) >= count and found)
-
-
-def waiting(node, *words):
-    done = martlet(node, "scheduled", "list", *words, "-o", "json", check=False)
-    return json.loads(done.stdout) if done.returncode == 0 else None
 
 
 def send(node, topic, records, producer=None, **settings):

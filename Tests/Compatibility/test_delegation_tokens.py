@@ -4,11 +4,11 @@ import struct
 import time
 
 import pytest
-from conftest import until
+from harness import until
 from kafka.net.sasl import scram
 from logins import Login, aiokafka, confluent, kafka_python, kcat, martlet, round_trips
 from raw_client import RawClient
-from test_sasl import Guarded
+from sasl_fixtures import Guarded
 
 SECRET = "delegation.token.secret.key=one-for-all-nodes"
 RULES = ("authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS")

@@ -3,7 +3,7 @@ import socket
 import struct
 import subprocess
 
-from conftest import BINARY, takes_signals
+from harness import BINARY, takes_signals
 
 
 def martlet(broker, *arguments, **options):

@@ -2,8 +2,7 @@
 import subprocess
 
 import pytest
-
-from conftest import BINARY
+from harness import BINARY
 
 
 def test_the_example_of_the_client_library_writes_and_reads(broker):

@@ -2,17 +2,15 @@
 import socket
 import struct
 
-import pytest
-
 import confluent_kafka
 import confluent_kafka.admin
+import pytest
+from disk_faults import FaultyDisk
+from full_disk_fixtures import Writer, keys, make_topic
+from harness import until
 from kafka import errors
 from kafka.admin import KafkaAdminClient
-
-from conftest import until
-from disk_faults import FaultyDisk
 from share_groups import SETTINGS, martlet, produce, share_consumer
-from test_full_disk import Writer, keys, make_topic
 
 EIO = 5
 

@@ -1,6 +1,5 @@
 """A dead process is replaced long before its session ends, whatever it did for the cluster."""
 import pytest
-
 from failover import away_from, cluster, committed, controller, coordinator, leader, pause, replaced
 
 

@@ -2,7 +2,7 @@
 import pathlib
 import subprocess
 
-from conftest import BINARY, FULL, ROOT
+from harness import BINARY, FULL, ROOT
 
 SIZE = (100 << 20) if FULL else (20 << 20)
 

@@ -17,8 +17,7 @@ import time
 import confluent_kafka
 import confluent_kafka.admin
 import pytest
-
-from conftest import FULL, go_on, pause
+from harness import FULL, go_on, pause
 
 PARTITIONS = 4
 RECORDS = 200

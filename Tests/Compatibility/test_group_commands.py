@@ -7,48 +7,8 @@ import subprocess
 
 import pytest
 from confluent_kafka import Consumer, TopicPartition
-
-from conftest import BINARY, until
-
-MEMBER = ["-X", "session.timeout.ms=6000", "-X", "heartbeat.interval.ms=200"]
-
-
-@pytest.fixture
-def cluster(make_broker):
-    return make_broker("group.initial.rebalance.delay.ms=0", "group.consumer.heartbeat.interval.ms=200",
-                       "group.consumer.min.heartbeat.interval.ms=200", "group.consumer.min.session.timeout.ms=6000",
-                       "group.consumer.session.timeout.ms=6000")
-
-
-def martlet(cluster, *words, check=True, **options):
-    return subprocess.run([BINARY, *words, "-b", cluster.address], check=check, capture_output=True, text=True, timeout=60,
-                          **options)
-
-
-def fill(cluster, topic, partitions, count):
-    martlet(cluster, "topic", "create", topic, "--partitions", str(partitions))
-    lines = "".join(f"{number}:{number}\n" for number in range(count))
-    martlet(cluster, "produce", topic, "-K", ":", input=lines)
-
-
-def member(cluster, group, topic, output, *words):
-    return subprocess.Popen([BINARY, "consume", topic, "-g", group, "--from-beginning", "-b", cluster.address, *MEMBER, *words],
-                            stdout=output, stderr=subprocess.PIPE)
-
-
-def lag(cluster, group):
-    rows = json.loads(martlet(cluster, "offsets", "-g", group, "-o", "json", "--sample", "0").stdout)
-    return rows[0]
-
-
-def caught_up(cluster, group):
-    """Whether the group has committed the end of all partitions; one without a commit has not."""
-    return all(row["lag"] == 0 for row in lag(cluster, group)["partitions"])
-
-
-def members(cluster, group):
-    done = martlet(cluster, "group", "members", group, "-o", "json", check=False)
-    return json.loads(done.stdout)["members"] if done.returncode == 0 else []
+from group_commands_fixtures import caught_up, cluster, fill, lag, martlet, member, members  # noqa: F401
+from harness import BINARY, until
 
 
 @pytest.mark.parametrize("protocol", ["classic", "consumer"])

@@ -3,9 +3,8 @@ import json
 import subprocess
 
 import pytest
-
-from conftest import BINARY, ROOT
 from disk_faults import FaultyDisk
+from harness import BINARY, ROOT
 
 PRODUCERS = 64
 REQUESTS = 6400
@@ -17,7 +16,8 @@ def load(tmp_path):
     """The load program of the bench."""
     path = tmp_path / "load"
     subprocess.run(["gcc", "-O2", "-msse4.2", "-I", ROOT / "Sources/CLinux/include", "-o", path,
-                    ROOT / "Tools/Bench/load.c", ROOT / "Sources/CLinux/crc32c.c", "-lpthread", "-lssl", "-lcrypto"], check=True)
+                    ROOT / "Tools/Bench/load.c", ROOT / "Sources/CLinux/crc32c.c",
+                    "-lpthread", "-lssl", "-lcrypto"], check=True)
     return path
 
 

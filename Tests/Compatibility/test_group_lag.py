@@ -5,9 +5,8 @@ import re
 import pytest
 from admin_listener import SETTING, admin_port, ask
 from confluent_kafka import Consumer, TopicPartition
-
-from conftest import until
-from test_group_commands import fill, lag, martlet
+from group_commands_fixtures import fill, lag, martlet
+from harness import until
 
 
 @pytest.fixture

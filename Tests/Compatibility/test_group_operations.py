@@ -5,9 +5,8 @@ import signal
 import subprocess
 
 import pytest
-
-from conftest import BINARY, go_on, pause, until
-from test_group_commands import caught_up, cluster, fill, lag, martlet, member, members  # noqa: F401
+from group_commands_fixtures import caught_up, cluster, fill, lag, martlet, member, members  # noqa: F401
+from harness import BINARY, go_on, pause, until
 
 PROTOCOLS = ["classic", "consumer"]
 

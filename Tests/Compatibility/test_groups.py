@@ -1,6 +1,5 @@
 """Consumer groups with real clients: names of static members, changes of the protocol, tools, commits and the broker's end.
 Members that come, go and die are in test_group_clients.py."""
-import collections
 import errno
 import subprocess
 import threading
@@ -8,15 +7,8 @@ import threading
 import confluent_kafka
 import confluent_kafka.admin
 import pytest
-
 from disk_faults import FaultyDisk
-
-PARTITIONS = 6
-SETTINGS = ["group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=5", "group.min.session.timeout.ms=1000",
-            "group.consumer.min.heartbeat.interval.ms=100", "group.consumer.heartbeat.interval.ms=200"]
-# In place of an assignment strategy: the broker assigns (KIP-848).
-NEW_PROTOCOL = "new protocol"
-PATIENCE = 45
+from groups_fixtures import NEW_PROTOCOL, PARTITIONS, PATIENCE, SETTINGS, Member, Shared, produce
 
 
 @pytest.fixture
@@ -27,15 +19,6 @@ def groups_broker(make_broker):
     return broker
 
 
-def produce(broker, start, count):
-    errors = []
-    producer = confluent_kafka.Producer({"bootstrap.servers": broker.address})
-    for index in range(start, start + count):
-        producer.produce("t", str(index).encode(), partition=index % PARTITIONS,
-                         on_delivery=lambda e, m: errors.append(e) if e else None)
-    assert producer.flush(30) == 0 and not errors, errors[:3]
-
-
 def committed(broker, group):
     """Offset by partition."""
     reader = confluent_kafka.Consumer({"bootstrap.servers": broker.address, "group.id": group})
@@ -43,102 +26,6 @@ def committed(broker, group):
     found = {entry.partition: entry.offset for entry in reader.committed(wanted, timeout=20)}
     reader.close()
     return found
-
-
-class Member(threading.Thread):
-    """A librdkafka consumer in a thread of its own, which tells what it gets."""
-
-    def __init__(self, broker, shared, strategy="range", instance=None, session_ms=6000):
-        super().__init__(daemon=True)
-        self.shared = shared
-        self.ending = threading.Event()
-        self.owned = set()
-        self.failure = None
-        settings = {
-            "bootstrap.servers": broker.address, "group.id": "g", "auto.offset.reset": "earliest",
-            "enable.auto.commit": False, "fetch.wait.max.ms": 50}
-        if strategy == NEW_PROTOCOL:
-            settings["group.protocol"] = "consumer"
-        else:
-            settings |= {"partition.assignment.strategy": strategy, "session.timeout.ms": session_ms,
-                         "heartbeat.interval.ms": 200}
-        if instance:
-            settings["group.instance.id"] = instance
-        self.cooperative = strategy in ("cooperative-sticky", NEW_PROTOCOL)
-        self.consumer = confluent_kafka.Consumer(settings)
-
-    def run(self):
-        try:
-            self.consumer.subscribe(["t"], on_assign=self.assigned, on_revoke=self.revoked, on_lost=self.revoked)
-            while not self.ending.is_set():
-                message = self.consumer.poll(0.05)
-                if message is None:
-                    continue
-                if message.error():
-                    raise AssertionError(message.error())
-                self.shared.deliver(message.value())
-                self.consumer.commit(message=message, asynchronous=True)
-            self.consumer.close()
-        except BaseException as failure:
-            self.failure = failure
-
-    def assigned(self, consumer, partitions):
-        new = {p.partition for p in partitions}
-        self.owned = self.owned | new if self.cooperative else new
-        self.shared.take(self, new)
-
-    def revoked(self, consumer, partitions):
-        gone = {p.partition for p in partitions}
-        self.shared.give(self, gone)
-        self.owned -= gone
-
-    def end(self):
-        self.ending.set()
-        self.join(PATIENCE)
-        assert not self.is_alive()
-        assert self.failure is None, self.failure
-
-
-class Shared:
-    """What all members together have, checked as it changes."""
-
-    def __init__(self):
-        self.lock = threading.Condition()
-        self.values = collections.Counter()
-        self.owners = {}
-        self.conflicts = []
-
-    def deliver(self, value):
-        with self.lock:
-            self.values[value] += 1
-            self.lock.notify_all()
-
-    def take(self, member, partitions):
-        with self.lock:
-            for partition in partitions:
-                other = self.owners.get(partition)
-                if other not in (None, member) and not other.failure:
-                    self.conflicts.append((partition, other.name, member.name))
-                self.owners[partition] = member
-            self.lock.notify_all()
-
-    def give(self, member, partitions):
-        with self.lock:
-            for partition in partitions:
-                if self.owners.get(partition) is member:
-                    del self.owners[partition]
-
-    def wait(self, condition, what):
-        with self.lock:
-            assert self.lock.wait_for(condition, PATIENCE), what
-
-    def wait_for_records(self, count):
-        self.wait(lambda: len(self.values) >= count, f"{count} records")
-
-    def wait_for_owners(self, *members):
-        def shared():
-            return len(self.owners) == PARTITIONS and set(self.owners.values()) == set(members)
-        self.wait(shared, f"the partitions are to be shared by {len(members)}")
 
 
 def test_a_group_moves_to_the_new_protocol_and_back(groups_broker):

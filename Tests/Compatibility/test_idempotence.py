@@ -1,30 +1,11 @@
 """An idempotent producer loses and doubles nothing, whatever becomes of answers and brokers."""
 import confluent_kafka
 import confluent_kafka.admin
-
-from conftest import FULL
+from harness import FULL
+from idempotence_fixtures import read_all
 from lossy_proxy import LossyProxy
 
 COUNT = 200_000 if FULL else 20_000
-
-
-def read_all(address, topic, partitions):
-    reader = confluent_kafka.Consumer({
-        "bootstrap.servers": address, "group.id": "none", "enable.auto.commit": False,
-        "auto.offset.reset": "earliest", "enable.partition.eof": True, "fetch.wait.max.ms": 5})
-    reader.assign([confluent_kafka.TopicPartition(topic, p, 0) for p in range(partitions)])
-    records, ended = {p: [] for p in range(partitions)}, set()
-    while len(ended) < partitions:
-        message = reader.poll(30)
-        assert message is not None
-        if message.error():
-            assert message.error().code() == confluent_kafka.KafkaError._PARTITION_EOF, message.error()
-            ended.add(message.partition())
-        else:
-            assert message.offset() == len(records[message.partition()])
-            records[message.partition()].append(int(message.value()))
-    reader.close()
-    return records
 
 
 def test_answers_lost_and_brokers_killed(make_broker):

@@ -1,7 +1,7 @@
 """A data folder belongs to one node of one cluster, and to one process."""
 import subprocess
 
-from conftest import BINARY, free_port, until
+from harness import BINARY, free_port, until
 
 
 def start(broker, *settings):

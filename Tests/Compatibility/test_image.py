@@ -3,9 +3,8 @@ import json
 import subprocess
 
 import pytest
-
 import recorded
-from conftest import BINARY
+from harness import BINARY
 
 TOPIC, BROKER, CLIENT_METRICS, GROUP = 2, 4, 16, 32
 

@@ -9,10 +9,9 @@ import sys
 
 import pytest
 import yaml
-
-from conftest import FULL, ROOT, free_port, run_as_root, until
 from debian import PACKAGES, inside, package
-from test_tls import certificates, make_secured  # noqa: F401
+from harness import FULL, ROOT, free_port, run_as_root, until
+from tls_fixtures import certificates, make_secured  # noqa: F401
 
 pytestmark = pytest.mark.production_build
 

@@ -7,9 +7,8 @@ import time
 
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
-
-from conftest import BINARY, until
 from disk_faults import FaultyDisk
+from harness import BINARY, until
 
 
 def test_what_each_broker_has_for_itself_is_not_set_for_all(make_broker):

@@ -1,5 +1,4 @@
 """Data folders that a real Apache Kafka 4.4 left: opened in place, every record of them is served."""
-import base64
 import json
 import struct
 import subprocess
@@ -7,14 +6,11 @@ import subprocess
 import confluent_kafka
 import confluent_kafka.admin
 import pytest
-
 import recorded
-from conftest import BINARY, until
+from harness import BINARY, until
+from kafka_folders_fixtures import SETTINGS, consumer, header_pairs, open_once, plain, read_partition
 
 SUFFIX = {"clean": "", "crashed": "-crashed", "torn": "-torn"}
-# What the node had that keeps old records and what it knew of their producers.
-SETTINGS = ["node.id=1", "log.retention.ms=-1", "log.cleaner.enable=false", "offsets.topic.num.partitions=4",
-            "producer.id.expiration.ms=2147483647", "metadata.log.max.record.bytes.between.snapshots=6000"]
 
 
 @pytest.fixture(params=sorted(SUFFIX))
@@ -32,40 +28,9 @@ def expected_offsets(kind):
     return json.loads((recorded.FOLDER / f"expected-offsets{SUFFIX[kind]}.json").read_text())
 
 
-def plain(text):
-    return None if text is None else base64.b64decode(text)
-
-
-def consumer(broker, isolation):
-    return confluent_kafka.Consumer({
-        "bootstrap.servers": broker.address, "group.id": "none", "isolation.level": isolation,
-        "enable.auto.commit": False, "auto.offset.reset": "error", "enable.partition.eof": True,
-        "allow.auto.create.topics": False, "check.crcs": True, "fetch.wait.max.ms": 5})
-
-
-def read_partition(broker, isolation, topic, partition, begin):
-    """Offset to record of everything that a consumer gets until the end."""
-    reader = consumer(broker, isolation)
-    reader.assign([confluent_kafka.TopicPartition(topic, partition, begin)])
-    records = {}
-    while True:
-        message = reader.poll(20)
-        assert message is not None, f"{topic}-{partition} gives nothing"
-        if message.error():
-            assert message.error().code() == confluent_kafka.KafkaError._PARTITION_EOF, message.error()
-            break
-        records[message.offset()] = message
-    reader.close()
-    return records
-
-
 def grows(entry):
     """Whether a partition gets records at the start, when the coordinator aborts open transactions, whose time is over."""
     return entry["lastStableOffset"] < entry["endOffset"] or entry["topic"] == "__transaction_state"
-
-
-def header_pairs(record):
-    return [(name, plain(value)) for name, value in record["headers"]]
 
 
 def test_every_record_is_served_as_kafka_serves_it(opened):
@@ -139,12 +104,6 @@ def compare_dumps(file, dumped):
         theirs.sort(key=lambda line: int(line.split()[1]))
     assert ours == theirs, file
     assert code == 0, file
-
-
-def open_once(broker):
-    """Waits until the broker has opened its logs, and stops it."""
-    confluent_kafka.admin.AdminClient({"bootstrap.servers": broker.address}).list_topics(timeout=30)
-    broker.stop()
 
 
 @pytest.mark.parametrize("kind", ["clean", "crashed"])

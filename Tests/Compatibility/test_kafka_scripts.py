@@ -5,10 +5,9 @@ import subprocess
 import time
 
 import pytest
-
-from conftest import BINARY, ROOT, free_port, until
-from test_access import Guarded
-from test_quorum import cluster, live, make_node  # noqa: F401
+from access_fixtures import Guarded
+from harness import BINARY, ROOT, free_port, until
+from quorum_fixtures import cluster, live, make_node  # noqa: F401
 
 
 class Scripts:

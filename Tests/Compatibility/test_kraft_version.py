@@ -2,12 +2,11 @@
 import json
 import subprocess
 
+from harness import BINARY, until
 from kafka.admin import KafkaAdminClient
-
-from conftest import BINARY, until
-from test_operations import healthy, martlet
-from test_quorum import cluster, create, live, make_node, nodes  # noqa: F401
-from test_replication import three  # noqa: F401
+from operations_fixtures import healthy, martlet
+from quorum_fixtures import cluster, create, live, make_node, nodes  # noqa: F401
+from replication_fixtures import three  # noqa: F401
 
 
 def level(node):

@@ -9,10 +9,9 @@ import types
 
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient, NewTopic
+from harness import BINARY, Broker, free_port, until
 from kafka.admin import ConfigResource, ConfigResourceType, KafkaAdminClient
-
-from conftest import BINARY, Broker, free_port, until
-from test_quorum import cluster, live, make_node, nodes  # noqa: F401
+from quorum_fixtures import cluster, live, make_node, nodes  # noqa: F401
 
 QUESTION = bytes.fromhex("0000000e00120000000000010004") + b"test"
 
@@ -165,7 +164,7 @@ def test_a_start_with_fewer_files_serves_what_it_can_and_the_rest_can_be_deleted
     limited = tmp_path / "limited"
     limited.write_text(f'#!/bin/sh\nulimit -n 200\nexec {BINARY} "$@"\n')
     limited.chmod(0o755)
-    monkeypatch.setattr("conftest.BINARY", limited)
+    monkeypatch.setattr("harness.BINARY", limited)
     broker.start()
     assert any(run(broker, "consume", name, "-e").stdout == "before\n" for name in "abcdef")
     assert run(broker, "topic", "delete", "many", "-y").returncode == 0

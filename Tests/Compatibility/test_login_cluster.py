@@ -5,10 +5,10 @@ import threading
 
 import pytest
 from confluent_kafka import Producer
-from conftest import BINARY, free_port, until
+from harness import BINARY, free_port, until
 from issuer import Issuer
 from logins import Login, aiokafka, confluent, flags, kafka_python, martlet, round_trips
-from test_tls import certificates  # noqa: F401
+from tls_fixtures import certificates  # noqa: F401
 
 PASSWORD = "first-secret"
 

@@ -7,10 +7,9 @@ import struct
 import subprocess
 import time
 
+from harness import BINARY, until
 from kafka import KafkaProducer
-
-from conftest import BINARY, until
-from test_metrics import figures
+from metrics_fixtures import figures
 
 COUNT = 400
 GROWTH_KIB_MAX = 48 * 1024

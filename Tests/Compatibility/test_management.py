@@ -8,13 +8,12 @@ import urllib.parse
 
 import pika
 import pytest
-from pika.exceptions import AMQPConnectionError, ChannelClosedByBroker, ConnectionClosedByBroker
-
 from admin_listener import SETTING, admin_port, ask
-from conftest import FULL, ROOT, free_port, until
+from amqp_fixtures import connect, count, declare, drain, make_amqp, publish  # noqa: F401
+from harness import FULL, ROOT, free_port, until
 from management import Api, request
+from pika.exceptions import AMQPConnectionError, ChannelClosedByBroker, ConnectionClosedByBroker
 from share_groups import martlet
-from test_amqp import connect, count, declare, drain, make_amqp, publish  # noqa: F401
 
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 

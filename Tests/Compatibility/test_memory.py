@@ -11,7 +11,7 @@ import threading
 import pytest
 from confluent_kafka import Consumer, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
-from conftest import free_port, until
+from harness import free_port, until
 from memory_group import LimitedBroker, memory_group
 
 pytestmark = pytest.mark.production_build

@@ -4,8 +4,7 @@ import struct
 import subprocess
 
 import pytest
-
-from conftest import BINARY, until
+from harness import BINARY, until
 
 PARTITIONS = 3000
 # So many that what else the broker does meanwhile, such as a checkpoint of all partitions, weighs little beside them.

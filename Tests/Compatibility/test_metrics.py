@@ -1,19 +1,13 @@
 """What a broker counts of itself, as `martlet cluster metrics` shows it."""
-import json
 import socket
 import struct
 import subprocess
 import time
 
 from confluent_kafka import Producer
-from conftest import BINARY, until
-from test_cost import array, data, text
-
-
-def figures(broker):
-    done = subprocess.run([BINARY, "cluster", "metrics", "-o", "json", "-b", broker.address], check=True,
-                          capture_output=True, text=True)
-    return {row["name"]: row["value"] for row in json.loads(done.stdout)}
+from cost_fixtures import array, data, text
+from harness import BINARY, until
+from metrics_fixtures import figures
 
 
 def produce(broker, topic, count):

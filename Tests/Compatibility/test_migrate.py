@@ -1,8 +1,8 @@
 """Docs/migrate.md: all nodes of a running cluster are replaced, under load, by the commands that stand there."""
 import subprocess
 
-from conftest import BINARY, free_port
-from test_tour import run
+from harness import BINARY, free_port
+from tour_fixtures import run
 
 SETTINGS = """\
 process.roles=broker,controller

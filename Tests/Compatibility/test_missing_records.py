@@ -5,11 +5,11 @@ import shutil
 import pytest
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
-
-from conftest import until
-from test_damage import martlet
-from test_quorum import cluster, live, make_node, nodes, topics  # noqa: F401
-from test_replication import addresses, in_sync, make
+from damage_fixtures import martlet
+from harness import until
+from missing_records_fixtures import stop
+from quorum_fixtures import cluster, live, make_node, nodes, topics  # noqa: F401
+from replication_fixtures import addresses, in_sync, make
 
 COUNT = 2000
 
@@ -40,11 +40,6 @@ def read(address, topic, partition=0):
             return found
         assert message.value().startswith(b"%d " % partition)
         found.append((message.offset(), int(message.value().split()[1])))
-
-
-def stop(node):
-    node.process.terminate()
-    assert node.process.wait(timeout=60) == 0
 
 
 def logs(folder):

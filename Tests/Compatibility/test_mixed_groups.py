@@ -7,9 +7,8 @@ import threading
 import confluent_kafka
 import confluent_kafka.admin
 import pytest
-
-from conftest import BINARY
-from test_groups import NEW_PROTOCOL, PARTITIONS, PATIENCE, SETTINGS, Member, Shared, produce
+from groups_fixtures import NEW_PROTOCOL, PARTITIONS, PATIENCE, SETTINGS, Member, Shared, produce
+from harness import BINARY
 
 FAST = ["group.consumer.assignment.interval.ms=0"]
 

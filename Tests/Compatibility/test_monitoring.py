@@ -7,13 +7,12 @@ import urllib.parse
 import urllib.request
 
 import pytest
+from admin_listener import admin_port, ask
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
-
-from admin_listener import admin_port, ask
-from conftest import ROOT, free_port, until
-from test_quorum import cluster, live, make_node  # noqa: F401
-from test_replication import addresses, make, passes, produce
+from harness import ROOT, free_port, until
+from quorum_fixtures import cluster, live, make_node  # noqa: F401
+from replication_fixtures import addresses, make, passes, produce
 
 PROGRAMS = ROOT / ".venv/prometheus/usr/bin"
 MONITORING = ROOT / "Docs/monitoring"

@@ -8,13 +8,12 @@ import threading
 import pytest
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
+from disk_faults import FaultyDisk
+from harness import BINARY, free_port, until
 from kafka import errors
 from kafka.admin import KafkaAdminClient
-
-from conftest import BINARY, free_port, until
-from disk_faults import FaultyDisk
-from test_quorum import cluster, live, make_node  # noqa: F401
-from test_replication import addresses, described, in_sync, make
+from quorum_fixtures import cluster, live, make_node  # noqa: F401
+from replication_fixtures import addresses, described, in_sync, make
 
 TOPIC = "moved"
 

@@ -1,6 +1,6 @@
 """A node that the others refuse, since their access rules do not let it in."""
-from conftest import free_port, until
-from test_quorum import cluster, make_node  # noqa: F401
+from harness import free_port, until
+from quorum_fixtures import cluster, make_node  # noqa: F401
 
 AUTHORIZER = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 

@@ -8,39 +8,14 @@ import sys
 import pytest
 from admin_listener import admin_port, ask
 from confluent_kafka import Producer
-
-from conftest import BINARY, FULL, ROOT, free_port, go_on, pause, until
-from history import Writer, faults, read
-from test_missing_records import stop
-from test_quorum import cluster, is_open, live, make_node, nodes, topics  # noqa: F401
-from test_replication import addresses, consume, described, in_sync, make, produce, three  # noqa: F401
+from harness import BINARY, FULL, ROOT, free_port, go_on, pause, until
+from history import Writer
+from missing_records_fixtures import stop
+from operations_fixtures import check, healthy, martlet, node_of
+from quorum_fixtures import cluster, is_open, live, make_node, nodes, topics  # noqa: F401
+from replication_fixtures import addresses, consume, described, in_sync, make, produce, three  # noqa: F401
 
 CHAOS_SECONDS = 1800 if FULL else 160
-
-
-def martlet(nodes, *words, code=0):
-    done = subprocess.run(
-        [str(BINARY), *words, "-b", addresses(nodes)], capture_output=True, text=True, timeout=120)
-    assert done.returncode == code, done.stdout + done.stderr
-    return done.stdout
-
-
-def healthy(nodes):
-    """Waits until each node says so: one may know before another."""
-    for node in nodes:
-        martlet([node], "cluster", "health", "-q", "--wait", "60s")
-
-
-def check(writers, nodes):
-    for writer in writers:
-        writer.stop()
-    assert sum(len(writer.acknowledged) for writer in writers) > 0
-    for writer in writers:
-        assert faults(writer, read(addresses(nodes), writer.topic, writer.partition)) == []
-
-
-def node_of(nodes, number):
-    return next(node for node in nodes if node.number == number)
 
 
 def test_a_leader_killed_under_load_loses_nothing(three):

@@ -9,11 +9,10 @@ import subprocess
 import time
 
 import pytest
-
-from conftest import BINARY, ROOT, free_port, until
 from debian import package, with_dependencies
-from test_service import ServiceManager
-from test_tour import WAITS, commands
+from harness import BINARY, ROOT, free_port, until
+from service_fixtures import ServiceManager
+from tour_fixtures import WAITS, commands
 
 pytestmark = pytest.mark.production_build
 

@@ -6,8 +6,8 @@ import stat
 import subprocess
 
 import pytest
-from conftest import BINARY, free_port
-from test_tls import PASSWORD, certificates, make_secured  # noqa: F401
+from harness import BINARY, free_port
+from tls_fixtures import PASSWORD, certificates, make_secured  # noqa: F401
 
 
 @pytest.fixture

@@ -3,12 +3,12 @@ import collections
 import json
 
 import pytest
+from amqp_cluster_fixtures import AmqpCluster, stop
+from amqp_fixtures import amqp, channel, consume, drain, make_amqp, publish, pump  # noqa: F401
 from confluent_kafka import Producer
-from conftest import until
+from delays_fixtures import waiting
+from harness import until
 from share_groups import martlet
-from test_amqp import amqp, channel, consume, drain, make_amqp, publish, pump  # noqa: F401
-from test_amqp_cluster import AmqpCluster, stop
-from test_delays import waiting
 
 # ruff: noqa: F811
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")

@@ -1,50 +1,17 @@
 """Queues on one node, with kcat, confluent-kafka and our commands: expiry, limits, one worker at a time, and what is done goes."""
-import json
 import subprocess
 import sys
-import threading
 
 import pytest
-from confluent_kafka import AcknowledgeType, Producer
-from conftest import BINARY, ROOT, until
+from confluent_kafka import Producer
+from harness import ROOT, until
+from queues_fixtures import Working, counts, kcat, letters, lines, take
 from share_groups import SETTINGS, martlet, produce, share_consumer
 
 
 @pytest.fixture
 def node(make_broker):
     return make_broker(*SETTINGS)
-
-
-def lines(numbers):
-    return "".join(f"{number}\n" for number in numbers)
-
-
-def counts(node, name="jobs"):
-    found = json.loads(martlet(node, "queue", "describe", name, "-o", "json").stdout)
-    return found["ready"], found["unacked"], found["delayed"], found["dead"]
-
-
-def letters(node, topic):
-    """The value and the reason of each dead letter. Unlike `counts`, reading them does not wake the queue."""
-    found = martlet(node, "consume", topic, "--offset", "start", "-e", "-f", "%s\\t%h\\n", check=False).stdout.splitlines()
-    return [(line.split("\t")[0], line.rsplit("message=", 1)[1]) for line in found]
-
-
-def kcat(node, topic, text, *options):
-    subprocess.run(["kcat", "-P", "-b", node.address, "-t", topic, *options], input=text, text=True, check=True, timeout=60)
-
-
-def take(consumer, count, kind=AcknowledgeType.ACCEPT):
-    values = []
-
-    def poll():
-        for message in consumer.poll(0.2):
-            values.append(message.value().decode())
-            consumer.acknowledge(message, kind)
-        consumer.commit_sync(10)
-        return len(values) >= count
-    until(poll)
-    return values
 
 
 def test_a_queue_from_its_creation_to_its_deletion(node):
@@ -151,22 +118,6 @@ def test_done_records_go_when_all_groups_have_done_them(node):
     martlet(node, "work", "queue.jobs", "-g", "audit", "-n", "3000")
     until(lambda: not (node.folder / "queue.jobs-0" / f"{0:020}.log").exists())
     until(lambda: len(martlet(node, "consume", "queue.jobs", "--offset", "start", "-e").stdout.split()) == 2000)
-
-
-class Working:
-    """`martlet work` on the queue `jobs`, with the lines that it has printed."""
-
-    def __init__(self, address, *words):
-        self.process = subprocess.Popen([BINARY, "work", "queue.jobs", "-b", address, *words], stdout=subprocess.PIPE, text=True)
-        self.lines = []
-        threading.Thread(target=lambda: self.lines.extend(line.strip() for line in self.process.stdout), daemon=True).start()
-
-    def __enter__(self):
-        return self
-
-    def __exit__(self, *_):
-        self.process.kill()
-        self.process.wait()
 
 
 def wait_for_sessions(node, count):

@@ -2,10 +2,10 @@
 import subprocess
 
 from chaos_cluster import Cluster
-from conftest import until
+from harness import until
+from queues_fixtures import Working, counts, kcat, letters, lines, take
 from share_groups import SETTINGS, martlet, share_consumer
-from test_queues import Working, counts, kcat, letters, lines, take
-from test_shares_cluster import leader
+from shares_cluster_fixtures import leader
 
 
 def test_expiry_limits_and_one_active_worker_through_the_death_of_leaders(tmp_path):

@@ -3,11 +3,10 @@ import itertools
 import struct
 
 import pytest
-
-from conftest import until
+from cost_fixtures import Peer
 from counted_broker import CountedBroker
+from harness import until
 from share_groups import martlet
-from test_cost import Peer
 from wide_requests import variable
 
 pytestmark = pytest.mark.production_build

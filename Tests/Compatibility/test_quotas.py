@@ -6,17 +6,16 @@ import struct
 import subprocess
 import time
 
-import pytest
 import kafka
+import pytest
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
+from harness import BINARY, until
 from kafka import KafkaConsumer, KafkaProducer
 from kafka.admin import KafkaAdminClient
 from kafka.protocol.admin.client_quotas import AlterClientQuotasRequest, DescribeClientQuotasRequest
-
-from conftest import BINARY, until
-from test_sasl import Guarded
-from test_tour import run
+from sasl_fixtures import Guarded
+from tour_fixtures import run
 
 # Two seconds of a limit are free at once.
 SHORT = ("quota.window.num=3", "controller.quota.window.num=3")

@@ -1,8 +1,7 @@
 """Each client reads back what it produced, across a restart and across kill -9, in every compression."""
 import pytest
-
 from clients import CLIENTS, CODECS, expect
-from conftest import FULL
+from harness import FULL
 
 COUNT = 1_000_000 if FULL else 6_000
 

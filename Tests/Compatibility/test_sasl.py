@@ -6,27 +6,10 @@ import subprocess
 import time
 
 import pytest
-from conftest import BINARY, free_port, until
-from logins import GuardedBroker, Login, aiokafka, confluent, kafka_python, kcat, martlet, round_trips
-from test_tls import certificates  # noqa: F401
-
-PLAIN = 'org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="al=ice, secret" user_bob="b";'
-
-
-class Guarded(GuardedBroker):
-    """Takes passwords."""
-
-    def __init__(self, folder, *settings):
-        super().__init__(
-            folder, "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512",
-            f"listener.name.clients.plain.sasl.jaas.config={PLAIN}", *settings)
-
-    def command(self, *words, user, password, mechanism="PLAIN", **options):
-        return self.run(*words, properties=Login(mechanism, user, password).properties(), **options)
-
-    def user(self, *words, **options):
-        return subprocess.run(
-            [str(BINARY), "user", *words, "-b", self.address], capture_output=True, text=True, timeout=60, **options)
+from harness import BINARY, free_port, until
+from logins import Login, aiokafka, confluent, kafka_python, kcat, martlet, round_trips
+from sasl_fixtures import Guarded
+from tls_fixtures import certificates  # noqa: F401
 
 
 @pytest.fixture

@@ -6,11 +6,11 @@ import subprocess
 import threading
 
 import pytest
+from certificates_fixtures import sign
 from confluent_kafka import Consumer, KafkaException, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
-from conftest import BINARY, ROOT, free_port, until
-from test_certificates import sign
-from test_tls import certificates  # noqa: F401
+from harness import BINARY, ROOT, free_port, until
+from tls_fixtures import certificates  # noqa: F401
 
 NODES = (1, 2, 3)
 

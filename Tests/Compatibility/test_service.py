@@ -6,25 +6,8 @@ import socket
 import subprocess
 
 import pytest
-
-from conftest import BINARY, Broker, free_port, run_as_root, until
-
-
-class ServiceManager:
-    """The socket of systemd, by its path or by a name of the abstract namespace."""
-
-    def __init__(self, address):
-        self.address = address
-        self.socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
-        self.socket.bind("\0" + address[1:] if address.startswith("@") else address)
-        self.socket.settimeout(60)
-
-    def until(self, line):
-        """All lines up to the first message with this one."""
-        found = []
-        while line not in found:
-            found += self.socket.recv(4096).decode().split("\n")
-        return found
+from harness import BINARY, Broker, free_port, run_as_root, until
+from service_fixtures import ServiceManager
 
 
 @pytest.fixture(params=["path", "abstract"])

@@ -7,8 +7,7 @@ import subprocess
 
 import pytest
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
-
-from conftest import BINARY, free_port, until
+from harness import BINARY, free_port, until
 
 
 def martlet(*words, environment=None, folder=None):

@@ -6,7 +6,7 @@ import time
 
 import pytest
 from confluent_kafka import AcknowledgeType
-from conftest import ROOT, until
+from harness import ROOT, until
 from share_groups import NO_TIMEOUTS, SETTINGS, martlet, produce, share_consumer
 
 

@@ -4,24 +4,18 @@ import sys
 import threading
 
 import pytest
+from chaos_cluster import Cluster
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic
-
-from chaos_cluster import Cluster
-from conftest import BINARY, ROOT, until
+from harness import BINARY, ROOT, until
 from share_groups import NO_TIMEOUTS, SETTINGS
+from shares_cluster_fixtures import leader
 
 
 def martlet(cluster, *words, check=True):
     done = subprocess.run([str(BINARY), *words, "-b", cluster.servers], capture_output=True, text=True, timeout=120)
     assert done.returncode == 0 or not check, done.stdout + done.stderr
     return done
-
-
-def leader(cluster, topic):
-    """The node that leads the only partition of a topic."""
-    admin = AdminClient({"bootstrap.servers": cluster.servers, "log_level": 0})
-    return cluster.nodes[until(lambda: admin.list_topics(topic, timeout=60).topics[topic].partitions.get(0)).leader - 1]
 
 
 @pytest.fixture

@@ -5,9 +5,9 @@ import subprocess
 
 import pytest
 from confluent_kafka import Producer
-from conftest import BINARY, until
+from harness import BINARY, until
+from metrics_fixtures import figures
 from share_groups import martlet
-from test_metrics import figures
 
 
 @pytest.fixture

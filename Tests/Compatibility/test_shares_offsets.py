@@ -2,8 +2,7 @@
 import subprocess
 
 import pytest
-
-from conftest import BINARY, until
+from harness import BINARY, until
 from share_groups import SETTINGS, martlet, produce
 
 

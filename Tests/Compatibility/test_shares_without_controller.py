@@ -2,10 +2,10 @@
 import pytest
 from admin_listener import admin_port, ask
 from confluent_kafka import Consumer, Producer, TopicPartition
-from conftest import free_port, until
+from harness import free_port, until
+from queues_fixtures import take
+from quorum_fixtures import cluster, live, make_node  # noqa: F401
 from share_groups import SETTINGS, martlet, share_consumer
-from test_queues import take
-from test_quorum import cluster, live, make_node  # noqa: F401
 
 # ruff: noqa: F811
 PARTITIONS = 150

@@ -4,9 +4,9 @@ import signal
 import subprocess
 
 import pytest
-from conftest import BINARY, ROOT, until
+from harness import BINARY, ROOT, until
 from share_groups import SETTINGS, martlet, produce
-from test_tour import run
+from tour_fixtures import run
 
 
 @pytest.fixture

@@ -6,8 +6,7 @@ import socket
 import subprocess
 
 import pytest
-
-from conftest import BINARY, Broker, free_port, until
+from harness import BINARY, Broker, free_port, until
 
 
 def test_one_folder_by_two_paths_is_named(tmp_path):

@@ -8,15 +8,14 @@ import sys
 import threading
 
 import pytest
-from confluent_kafka import Consumer, Producer, TopicPartition
-
 import recorded
+from access_fixtures import PASSWORDS, guarded  # noqa: F401
+from access_fixtures import run as run_as
 from admin_listener import SETTING, admin_port, ask
 from chaos_cluster import Cluster
-from conftest import BINARY, FULL, until
+from confluent_kafka import Consumer, Producer, TopicPartition
+from harness import BINARY, FULL, until
 from streams_member import StreamsMember, subtopology, word_count
-from test_access import PASSWORDS, guarded  # noqa: F401
-from test_access import run as run_as
 
 QUICK = ["group.streams.initial.rebalance.delay.ms=0", "group.streams.assignment.interval.ms=0"]
 # Members stay for an hour, however slow a test is.

@@ -4,7 +4,7 @@ import pty
 import signal
 import subprocess
 
-from conftest import BINARY, takes_signals, until
+from harness import BINARY, takes_signals, until
 
 
 def run_with_terminal(arguments, stdin):

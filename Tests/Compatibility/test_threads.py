@@ -6,7 +6,6 @@ import os
 import signal
 
 import pytest
-
 from clients import ConfluentClient, KcatClient, expect
 
 pytestmark = pytest.mark.skipif("MARTLET_TSAN" not in os.environ, reason="the program is built without ThreadSanitizer")

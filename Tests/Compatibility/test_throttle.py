@@ -5,11 +5,10 @@ import time
 import pytest
 from confluent_kafka import KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, ResourceType
-
-from conftest import go_on, pause, until
-from test_operations import martlet
-from test_quorum import cluster, live, make_node, nodes  # noqa: F401
-from test_replication import addresses, described, in_sync, make, produce, three  # noqa: F401
+from harness import go_on, pause, until
+from operations_fixtures import martlet
+from quorum_fixtures import cluster, live, make_node, nodes  # noqa: F401
+from replication_fixtures import addresses, described, in_sync, make, produce, three  # noqa: F401
 
 RATES = ("leader.replication.throttled.rate", "follower.replication.throttled.rate")
 LISTS = ("leader.replication.throttled.replicas", "follower.replication.throttled.replicas")

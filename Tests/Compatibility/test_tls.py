@@ -9,66 +9,12 @@ import struct
 import subprocess
 import time
 
+import cost_fixtures as wire
 import pytest
 from confluent_kafka import Producer
-from conftest import BINARY, ROOT, Broker, free_port, until
-import test_cost as wire
-from test_tour import run
-
-PASSWORD = "secret"
-
-
-def openssl(folder, *words):
-    subprocess.run(["openssl", *map(str, words)], cwd=folder, check=True, capture_output=True)
-
-
-@pytest.fixture(scope="session")
-def certificates(tmp_path_factory):
-    """An authority, and certificates of a broker and of a client, each as PEM and PKCS#12."""
-    folder = tmp_path_factory.mktemp("certificates")
-    openssl(folder, "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", 90, "-subj", "/CN=test-ca", "-keyout", "ca.key",
-            "-out", "ca.pem")
-    for name in ("broker", "client"):
-        openssl(folder, "req", "-newkey", "rsa:2048", "-nodes", "-subj", f"/CN={name}/OU=ops", "-addext",
-                "subjectAltName=DNS:localhost,IP:127.0.0.1", "-keyout", f"{name}.key", "-out", f"{name}.csr")
-        openssl(folder, "x509", "-req", "-in", f"{name}.csr", "-CA", "ca.pem", "-CAkey", "ca.key", "-CAcreateserial",
-                "-copy_extensions", "copy", "-days", 90, "-out", f"{name}.crt")
-        (folder / f"{name}.pem").write_text((folder / f"{name}.crt").read_text() + (folder / f"{name}.key").read_text())
-        openssl(folder, "pkcs12", "-export", "-in", f"{name}.crt", "-inkey", f"{name}.key", "-passout", f"pass:{PASSWORD}",
-                "-out", f"{name}.p12")
-    return folder
-
-
-class Secured(Broker):
-    """A broker whose second listener, `secure`, has TLS."""
-
-    def __init__(self, folder, certificates, *settings):
-        super().__init__(folder)
-        port = free_port()
-        self.secure = f"localhost:{port}"
-        self.trust = str(certificates / "ca.pem")
-        self.settings = [
-            f"listeners=PLAINTEXT://{self.address},SSL://127.0.0.1:{port}",
-            f"ssl.keystore.location={certificates}/broker.p12", f"ssl.keystore.password={PASSWORD}", *settings]
-
-    def martlet(self, *words, properties=(), **options):
-        given = ["security.protocol=SSL", f"ssl.ca.location={self.trust}", *properties]
-        flags = [flag for each in given for flag in ("-X", each)]
-        return subprocess.run([str(BINARY), *words, "-b", self.secure, *flags], capture_output=True, timeout=120, **options)
-
-
-@pytest.fixture
-def make_secured(tmp_path, certificates):
-    made = []
-
-    def make(*settings):
-        made.append(Secured(tmp_path / f"data{len(made)}", certificates, *settings))
-        return made[-1].start()
-
-    yield make
-    for broker in made:
-        if broker.is_running():
-            broker.kill()
+from harness import BINARY, ROOT, free_port, until
+from tls_fixtures import PASSWORD, certificates, make_secured, openssl, starts  # noqa: F401
+from tour_fixtures import run
 
 
 def test_large_records_pass_unchanged_in_both_directions(make_secured):
@@ -123,26 +69,6 @@ key.deserializer=org.apache.kafka.common.serialization.StringDeserializer\r
             [str(BINARY), "topic", "list", "-b", broker.secure, *words], capture_output=True,
             env=os.environ | {"MARTLET_CONFIG": "" if words else str(file)})
         assert done.returncode == 0, done
-
-
-@pytest.fixture
-def starts(tmp_path, certificates):
-    """Starts a broker with a listener with TLS, and these settings; returns what it says if it cannot."""
-    def start(*settings):
-        words = [flag for setting in settings for flag in ("--set", setting)]
-        process = subprocess.Popen(
-            [str(BINARY), "broker", "--set", f"log.dirs={tmp_path}/data", "--set",
-             f"listeners=SSL://127.0.0.1:{free_port()}", *words],
-            stderr=subprocess.PIPE, text=True)
-        lines = []
-        for line in process.stderr:
-            lines.append(line)
-            if "broker started" in line:
-                process.terminate()
-        assert process.wait(timeout=60) in (0, 1)
-        return "started" if process.returncode == 0 else "".join(lines)
-
-    return start
 
 
 def test_stores_are_taken_as_people_have_them(starts, certificates, tmp_path):

@@ -6,13 +6,15 @@ import subprocess
 
 import pytest
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
-from aiokafka.admin import AIOKafkaAdminClient, NewTopic as AioTopic
+from aiokafka.admin import AIOKafkaAdminClient
+from aiokafka.admin import NewTopic as AioTopic
 from confluent_kafka import Consumer, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
-from conftest import BINARY, free_port, until
+from harness import BINARY, free_port, until
 from kafka import KafkaConsumer, KafkaProducer
-from kafka.admin import KafkaAdminClient, NewTopic as KafkaTopic
-from test_tls import certificates  # noqa: F401
+from kafka.admin import KafkaAdminClient
+from kafka.admin import NewTopic as KafkaTopic
+from tls_fixtures import certificates  # noqa: F401
 
 VALUES = [b"%d" % number for number in range(300)]
 

@@ -4,11 +4,11 @@ import time
 
 import pytest
 from confluent_kafka import Producer
-from conftest import BINARY, free_port, until
+from harness import BINARY, free_port, until
 from issuer import Issuer
 from logins import GuardedBroker, Login, aiokafka, confluent, kafka_python, martlet, round_trips
 from raw_client import RawClient
-from test_tls import certificates  # noqa: F401
+from tls_fixtures import certificates  # noqa: F401
 
 
 @pytest.fixture

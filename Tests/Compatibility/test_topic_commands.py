@@ -4,8 +4,8 @@ import re
 import subprocess
 
 import pytest
-from conftest import BINARY
 from confluent_kafka import Producer
+from harness import BINARY
 
 RECORDS = [
     (b"plain", b"text", [("h", b"1")], 1_700_000_000_000), (None, b"no key", [], 1_700_000_000_001),

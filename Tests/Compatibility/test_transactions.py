@@ -13,13 +13,12 @@ import aiokafka
 import confluent_kafka
 import kafka
 import pytest
+from harness import BINARY, FULL, until
 from kafka.admin import KafkaAdminClient, NewTopic
 from kafka.record.default_records import DefaultRecordBatchBuilder
-
-from conftest import BINARY, FULL, until
+from metrics_fixtures import figures
 from raw_client import RawClient
-from test_metrics import figures
-from test_tour import run
+from tour_fixtures import run
 from transactional_clients import CLIENTS
 
 ERRORS = (confluent_kafka.KafkaException, kafka.errors.KafkaError, aiokafka.errors.KafkaError)

@@ -9,12 +9,11 @@ import subprocess
 import time
 
 import pytest
-
-from conftest import BINARY, Broker, until
+from cost_fixtures import Peer, array, data, text
 from counted_broker import CountedThreads
 from crc32c import crc32c
+from harness import BINARY, Broker, until
 from share_groups import share_consumer
-from test_cost import Peer, array, data, text
 from wide_requests import WideRequest, schemas, variable
 
 # Elements of the short and the long form of each request.

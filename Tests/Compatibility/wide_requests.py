@@ -3,7 +3,7 @@ import dataclasses
 import re
 import struct
 
-from conftest import ROOT
+from harness import ROOT
 
 NUMBERS = {
     "bool": ">?", "int8": ">b", "int16": ">h", "error": ">h", "uint16": ">H", "int32": ">i", "uint32": ">I", "int64": ">q",

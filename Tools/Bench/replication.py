@@ -15,7 +15,7 @@ import measuring
 from measuring import Server, free_port, rounds, sides, used
 
 sys.path.insert(0, str(measuring.ROOT / "Tests/Compatibility"))
-from test_quorum import Node  # noqa: E402
+from quorum_fixtures import Node  # noqa: E402
 
 RECORDS = 64
 BATCHES = int(os.environ.get("BATCHES", "16000"))

@@ -1,0 +1,78 @@
+"""Fixtures and helpers that test_amqp.py shares with other tests."""
+import socket
+import struct
+
+import pika
+import pytest
+from harness import free_port, until
+
+HEADER = b"AMQP\0\0\x09\x01"
+
+
+@pytest.fixture
+def make_amqp(make_broker):
+    def make(*settings):
+        port = free_port()
+        broker = make_broker(f"martlet.amqp.listeners=AMQP://127.0.0.1:{port}", *settings)
+        until(lambda: f"amqp://127.0.0.1:{port}" in broker.log.read_text(), 30)
+        broker.amqp_port, broker.url = port, f"amqp://guest:guest@127.0.0.1:{port}//"
+        return broker
+    return make
+
+
+@pytest.fixture
+def amqp(make_amqp):
+    return make_amqp()
+
+
+def connect(broker, **parameters):
+    return pika.BlockingConnection(pika.ConnectionParameters("127.0.0.1", broker.amqp_port, **parameters))
+
+
+@pytest.fixture
+def channel(amqp):
+    return connect(amqp).channel()
+
+
+def declare(channel, name="", temporary=False, **arguments):
+    """A temporary queue is in memory, any other one a log."""
+    arguments = {f"x-{key}".replace("_", "-"): value for key, value in arguments.items()}
+    return channel.queue_declare(name, auto_delete=temporary, arguments=arguments).method.queue
+
+
+def count(channel, queue):
+    return channel.queue_declare(queue, passive=True).method.message_count
+
+
+def drain(channel, queue):
+    return [body.decode() for _, _, body in iter(lambda: channel.basic_get(queue, auto_ack=True), (None, None, None))]
+
+
+def publish(channel, queue, *bodies, **properties):
+    for body in bodies:
+        channel.basic_publish("", queue, body, pika.BasicProperties(**properties))
+
+
+def pump(connection, condition):
+    """Handles what the broker sends until `condition` holds."""
+    return until(lambda: connection.process_data_events(0.01) or condition(), 60)
+
+
+def consume(channel, queue, **options):
+    got = []
+    channel.basic_consume(queue, lambda _, method, __, body: got.append((method, body.decode())), **options)
+    return got
+
+
+def method(channel, class_id, method_id, fields=b""):
+    payload = struct.pack(">HH", class_id, method_id) + fields
+    return struct.pack(">BHI", 1, channel, len(payload)) + payload + b"\xce"
+
+
+def opened(broker, heartbeat=0):
+    """A socket with an open connection and channel 1."""
+    link = socket.create_connection(("127.0.0.1", broker.amqp_port), timeout=60)
+    link.sendall(HEADER + method(0, 10, 11, b"\0\0\0\0\x05PLAIN\0\0\0\x0c\0guest\0guest\0")
+                 + method(0, 10, 31, struct.pack(">HIH", 10, 131072, heartbeat))
+                 + method(0, 10, 40, b"\x01/\0\0") + method(1, 20, 10, b"\0"))
+    return link

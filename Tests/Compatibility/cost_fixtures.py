@@ -1,0 +1,38 @@
+"""Fixtures and helpers that test_cost.py shares with other tests."""
+import socket
+import struct
+
+
+def text(value):
+    return struct.pack(">h", len(value)) + value.encode()
+
+
+def array(*items):
+    return struct.pack(">i", len(items)) + b"".join(items)
+
+
+def data(value):
+    return struct.pack(">i", len(value)) + value
+
+
+class Peer:
+    """A connection that sends one request after the other."""
+
+    def __init__(self, port):
+        self.socket = socket.create_connection(("127.0.0.1", port), timeout=120)
+        self.stream = self.socket.makefile("rb")
+
+    def send(self, key, version, body):
+        self.socket.sendall(data(struct.pack(">hhi", key, version, 7) + text("cost") + body))
+
+    def send_flexible(self, key, version, body):
+        """For versions with compact lengths."""
+        self.socket.sendall(data(struct.pack(">hhi", key, version, 7) + text("cost") + b"\0" + body))
+
+    def answer(self):
+        size, = struct.unpack(">i", self.stream.read(4))
+        return self.stream.read(size)[4:]
+
+    def ask(self, key, version, body):
+        self.send(key, version, body)
+        return self.answer()

@@ -1,0 +1,8 @@
+"""Fixtures and helpers that test_damage.py shares with other tests."""
+import subprocess
+
+from harness import BINARY
+
+
+def martlet(*words):
+    return subprocess.run([str(BINARY), *words], capture_output=True, text=True, timeout=60)

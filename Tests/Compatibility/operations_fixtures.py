@@ -1,0 +1,31 @@
+"""Fixtures and helpers that test_operations.py shares with other tests."""
+import subprocess
+
+from harness import BINARY
+from history import faults, read
+from replication_fixtures import addresses
+
+
+def martlet(nodes, *words, code=0):
+    done = subprocess.run(
+        [str(BINARY), *words, "-b", addresses(nodes)], capture_output=True, text=True, timeout=120)
+    assert done.returncode == code, done.stdout + done.stderr
+    return done.stdout
+
+
+def healthy(nodes):
+    """Waits until each node says so: one may know before another."""
+    for node in nodes:
+        martlet([node], "cluster", "health", "-q", "--wait", "60s")
+
+
+def check(writers, nodes):
+    for writer in writers:
+        writer.stop()
+    assert sum(len(writer.acknowledged) for writer in writers) > 0
+    for writer in writers:
+        assert faults(writer, read(addresses(nodes), writer.topic, writer.partition)) == []
+
+
+def node_of(nodes, number):
+    return next(node for node in nodes if node.number == number)

@@ -1,0 +1,107 @@
+"""Fixtures and helpers that test_quorum.py shares with other tests."""
+import socket
+import subprocess
+
+import pytest
+from confluent_kafka.admin import AdminClient, NewTopic
+from harness import BINARY, free_port
+
+# For chaos tests, whose stalls and network partitions must outlast a broker session. They tolerate fencing at any moment.
+# Other tests keep the default session, so that a busy machine does not fence their brokers.
+SHORT_SESSION = {"broker.session.timeout.ms": 3000}
+
+
+class Node:
+    """A node of a cluster. With a port for controllers it is one, too."""
+
+    def __init__(self, number, folder, cluster, port, controller=None, **settings):
+        self.number = number
+        self.address = f"127.0.0.1:{port}"
+        self.folder = folder / f"data-{number}"
+        self.log = folder / f"node-{number}.log"
+        listeners = f"PLAINTEXT://{self.address}"
+        if controller:
+            listeners += f",CONTROLLER://127.0.0.1:{controller}"
+        self.settings = {
+            "process.roles": "broker,controller" if controller else "broker", "node.id": number, "cluster.id": cluster,
+            "listeners": listeners, "controller.listener.names": "CONTROLLER",
+            "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT",
+            "log.dirs": self.folder, "broker.heartbeat.interval.ms": 500,
+            # Snapshots often enough for a short test.
+            "metadata.log.max.record.bytes.between.snapshots": 4000, "metadata.max.retention.ms": 1000,
+            "internal.metadata.log.segment.bytes": 6000,
+        } | {key.replace("_", "."): value for key, value in settings.items()}
+        self.process = None
+
+    @property
+    def flags(self):
+        return [part for key, value in self.settings.items() for part in ("--set", f"{key}={value}")]
+
+    def start(self):
+        self.process = subprocess.Popen([str(BINARY), "broker", *self.flags], stderr=open(self.log, "ab"), stdin=subprocess.DEVNULL)
+
+    def kill(self):
+        self.process.kill()
+        self.process.wait(timeout=30)
+
+    def running(self):
+        return self.process is not None and self.process.poll() is None
+
+    def leads(self):
+        """Whether the last that the node said of the quorum is that it leads."""
+        said = [line for line in self.log.read_text().splitlines() if "leads the quorum" in line]
+        return bool(said) and "no longer" not in said[-1]
+
+
+@pytest.fixture
+def cluster():
+    return subprocess.run(
+        [str(BINARY), "storage", "random-uuid"], capture_output=True, text=True, check=True).stdout.strip()
+
+
+@pytest.fixture
+def make_node(tmp_path, cluster):
+    made = []
+
+    def make(*arguments, **settings):
+        number = len(made) + 1
+        made.append(Node(number, tmp_path, cluster, free_port(), *arguments, **settings))
+        return made[-1]
+
+    yield make
+    for node in made:
+        if node.running():
+            node.kill()
+
+
+@pytest.fixture
+def nodes(make_node):
+    controllers = [free_port() for _ in range(3)]
+    voters = ",".join(f"{n}@127.0.0.1:{port}" for n, port in enumerate(controllers, 1))
+    made = [make_node(port, controller_quorum_voters=voters) for port in controllers]
+    for node in made:
+        node.start()
+    return made
+
+
+def is_open(port):
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
+def live(address):
+    """The brokers that the one there names, by id; nothing while it does not answer."""
+    try:
+        return AdminClient({"bootstrap.servers": address}).list_topics(timeout=2).brokers
+    except Exception:
+        return {}
+
+
+def topics(node):
+    return set(AdminClient({"bootstrap.servers": node.address}).list_topics(timeout=60).topics)
+
+
+def create(node, topic):
+    """Asks one broker alone for a topic, as a client that knows no other would."""
+    admin = AdminClient({"bootstrap.servers": node.address})
+    admin.create_topics([NewTopic(topic, 1, 1)], request_timeout=60)[topic].result(timeout=90)

@@ -1,0 +1,23 @@
+"""Fixtures and helpers that test_sasl.py shares with other tests."""
+import subprocess
+
+from harness import BINARY
+from logins import GuardedBroker, Login
+
+PLAIN = 'org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="al=ice, secret" user_bob="b";'
+
+
+class Guarded(GuardedBroker):
+    """Takes passwords."""
+
+    def __init__(self, folder, *settings):
+        super().__init__(
+            folder, "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512",
+            f"listener.name.clients.plain.sasl.jaas.config={PLAIN}", *settings)
+
+    def command(self, *words, user, password, mechanism="PLAIN", **options):
+        return self.run(*words, properties=Login(mechanism, user, password).properties(), **options)
+
+    def user(self, *words, **options):
+        return subprocess.run(
+            [str(BINARY), "user", *words, "-b", self.address], capture_output=True, text=True, timeout=60, **options)

@@ -1,0 +1,19 @@
+"""Fixtures and helpers that test_service.py shares with other tests."""
+import socket
+
+
+class ServiceManager:
+    """The socket of systemd, by its path or by a name of the abstract namespace."""
+
+    def __init__(self, address):
+        self.address = address
+        self.socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
+        self.socket.bind("\0" + address[1:] if address.startswith("@") else address)
+        self.socket.settimeout(60)
+
+    def until(self, line):
+        """All lines up to the first message with this one."""
+        found = []
+        while line not in found:
+            found += self.socket.recv(4096).decode().split("\n")
+        return found

@@ -1,0 +1,80 @@
+"""Fixtures and helpers that test_tls.py shares with other tests."""
+import subprocess
+
+import pytest
+from harness import BINARY, Broker, free_port
+
+PASSWORD = "secret"
+
+
+def openssl(folder, *words):
+    subprocess.run(["openssl", *map(str, words)], cwd=folder, check=True, capture_output=True)
+
+
+@pytest.fixture(scope="session")
+def certificates(tmp_path_factory):
+    """An authority, and certificates of a broker and of a client, each as PEM and PKCS#12."""
+    folder = tmp_path_factory.mktemp("certificates")
+    openssl(folder, "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", 90, "-subj", "/CN=test-ca", "-keyout", "ca.key",
+            "-out", "ca.pem")
+    for name in ("broker", "client"):
+        openssl(folder, "req", "-newkey", "rsa:2048", "-nodes", "-subj", f"/CN={name}/OU=ops", "-addext",
+                "subjectAltName=DNS:localhost,IP:127.0.0.1", "-keyout", f"{name}.key", "-out", f"{name}.csr")
+        openssl(folder, "x509", "-req", "-in", f"{name}.csr", "-CA", "ca.pem", "-CAkey", "ca.key", "-CAcreateserial",
+                "-copy_extensions", "copy", "-days", 90, "-out", f"{name}.crt")
+        (folder / f"{name}.pem").write_text((folder / f"{name}.crt").read_text() + (folder / f"{name}.key").read_text())
+        openssl(folder, "pkcs12", "-export", "-in", f"{name}.crt", "-inkey", f"{name}.key", "-passout", f"pass:{PASSWORD}",
+                "-out", f"{name}.p12")
+    return folder
+
+
+class Secured(Broker):
+    """A broker whose second listener, `secure`, has TLS."""
+
+    def __init__(self, folder, certificates, *settings):
+        super().__init__(folder)
+        port = free_port()
+        self.secure = f"localhost:{port}"
+        self.trust = str(certificates / "ca.pem")
+        self.settings = [
+            f"listeners=PLAINTEXT://{self.address},SSL://127.0.0.1:{port}",
+            f"ssl.keystore.location={certificates}/broker.p12", f"ssl.keystore.password={PASSWORD}", *settings]
+
+    def martlet(self, *words, properties=(), **options):
+        given = ["security.protocol=SSL", f"ssl.ca.location={self.trust}", *properties]
+        flags = [flag for each in given for flag in ("-X", each)]
+        return subprocess.run([str(BINARY), *words, "-b", self.secure, *flags], capture_output=True, timeout=120, **options)
+
+
+@pytest.fixture
+def make_secured(tmp_path, certificates):
+    made = []
+
+    def make(*settings):
+        made.append(Secured(tmp_path / f"data{len(made)}", certificates, *settings))
+        return made[-1].start()
+
+    yield make
+    for broker in made:
+        if broker.is_running():
+            broker.kill()
+
+
+@pytest.fixture
+def starts(tmp_path, certificates):
+    """Starts a broker with a listener with TLS, and these settings; returns what it says if it cannot."""
+    def start(*settings):
+        words = [flag for setting in settings for flag in ("--set", setting)]
+        process = subprocess.Popen(
+            [str(BINARY), "broker", "--set", f"log.dirs={tmp_path}/data", "--set",
+             f"listeners=SSL://127.0.0.1:{free_port()}", *words],
+            stderr=subprocess.PIPE, text=True)
+        lines = []
+        for line in process.stderr:
+            lines.append(line)
+            if "broker started" in line:
+                process.terminate()
+        assert process.wait(timeout=60) in (0, 1)
+        return "started" if process.returncode == 0 else "".join(lines)
+
+    return start
